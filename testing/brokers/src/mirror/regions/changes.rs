@@ -98,16 +98,26 @@ impl Pair {
         self.register().await
     }
 
-    /// Changes some of the standby's copies. None of that may last, or reach the home cluster.
+    /// Changes some of the standby's copies. None of that may reach the home cluster, and only the
+    /// reset of an offset lasts.
     pub(super) async fn meddle(&mut self) -> Outcome {
-        for (item, value) in self.standby.read(&self.model).await? {
-            if self.model.items.get(&item) != Some(&value) || !self.rng.one_in(3) {
+        let (expected, found) = (self.model.standby_items(), self.standby.read(&self.model).await?);
+        for (item, value) in found.clone() {
+            if expected.get(&item) != Some(&value) || !self.rng.one_in(3) {
                 continue;
             }
             let value = match &item {
                 // After a promotion, the late commits of consumers are meant to be copied.
-                Item::Offset(..) if self.phase != Phase::Switched => {
-                    (!self.rng.one_in(3)).then_some(value + 1)
+                Item::Offset(_, topic) if self.phase != Phase::Switched => {
+                    // The group stays within the log, whose end would otherwise limit its copies.
+                    let has_next = found.contains_key(&Item::Record(topic.clone(), value));
+                    let target = if has_next { value + 1 } else { (value - 1).max(1) };
+                    let target = (!self.rng.one_in(3)).then_some(target);
+                    match target {
+                        Some(target) => self.model.own_offsets.insert(item.clone(), target),
+                        None => self.model.own_offsets.remove(&item),
+                    };
+                    target
                 }
                 Item::Acl(acl) if changing_acls().contains(acl) => None,
                 Item::Quota(_) | Item::Setting(..) => Some(self.generous_value()),

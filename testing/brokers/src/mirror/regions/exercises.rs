@@ -130,6 +130,7 @@ impl Pair {
         self.standby.write(CLICKS, 0).await?;
         self.await_calm().await;
         self.standby.change(&Item::Topic(CLICKS.to_owned()), None).await?;
+        self.model.own_offsets.retain(|it, _| !matches!(it, Item::Offset(_, at) if at == CLICKS));
         self.settle().await
     }
 
@@ -197,6 +198,7 @@ impl Pair {
             }
         }
         self.model.trimmed[self.standby.index] = self.model.start(PAYMENTS);
+        self.model.own_offsets.clear();
         self.retentions.remove(&self.standby.index);
         self.create_link().await
     }

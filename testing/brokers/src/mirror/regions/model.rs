@@ -70,6 +70,8 @@ pub(super) struct Model {
     pub(super) items: Items,
     /// The other values that the standby may still have, which a failover can bring back.
     pub(super) stale: BTreeSet<(Item, Option<i64>)>,
+    /// The offsets that were reset at the standby. It keeps them until they are deleted there.
+    pub(super) own_offsets: Items,
     /// Every schema that either cluster has acknowledged, lost or not.
     pub(super) schemas: BTreeMap<u32, i64>,
     /// The offset below which each cluster may have deleted records of [`PAYMENTS`].
@@ -86,11 +88,20 @@ impl Model {
         self.stale.insert((item, before));
     }
 
+    /// What the standby has once the link has caught up.
+    pub(super) fn standby_items(&self) -> Items {
+        self.items.clone().into_iter().chain(self.own_offsets.clone()).collect()
+    }
+
+    /// The standby becomes the home cluster. Not even a failover changes its own offsets.
+    pub(super) fn adopt_own_offsets(&mut self) {
+        self.stale.retain(|(item, _)| !self.own_offsets.contains_key(item));
+        self.items.append(&mut self.own_offsets);
+    }
+
     /// The items that have other values in `found`, with those values.
     pub(super) fn differences(&self, found: &Items) -> BTreeSet<(Item, Option<i64>)> {
-        let all = self.items.keys().chain(found.keys());
-        let different = all.filter(|item| self.items.get(item) != found.get(item));
-        different.map(|item| (item.clone(), found.get(item).copied())).collect()
+        differences(&self.items, found)
     }
 
     /// The offsets of a topic's committed records, in order.
@@ -121,6 +132,13 @@ impl Model {
         let shared = SETTINGS.into_iter().filter(|it| it.0 != RETENTION || !self.keeps_history);
         shared.map(|(key, _, defaults)| (key, defaults)).collect()
     }
+}
+
+/// The items whose values in `found` are not the expected ones, with those values.
+pub(super) fn differences(expected: &Items, found: &Items) -> BTreeSet<(Item, Option<i64>)> {
+    let all = expected.keys().chain(found.keys());
+    let different = all.filter(|item| expected.get(item) != found.get(item));
+    different.map(|item| (item.clone(), found.get(item).copied())).collect()
 }
 
 pub(super) fn may_read(user: &str, topic: &str) -> Acl {

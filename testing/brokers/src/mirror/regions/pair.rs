@@ -3,7 +3,7 @@
 //! | When | What holds |
 //! | --- | --- |
 //! | Always, also right after a promotion | The home cluster has exactly the model's items |
-//! | Soon, while a link copies | The standby has them too |
+//! | Soon, while a link copies | The standby has them too, but keeps the offsets that were reset there |
 //! | After a failover | Each item has a value that it had since the clusters were last equal |
 //! | Always | Each cluster keeps its own topic, group and ACL, and any history and retention |
 
@@ -12,12 +12,13 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use milena_admin::mirror::options::LinkOptions;
+use milena_admin::mirror::read;
 use milena_client::admin::{AclFilter, OffsetSpec};
 use milena_seeds::Rng;
 use tokio::time::sleep;
 
 use super::super::site::{Site, now};
-use super::model::{Item, Model, OWN, PAYMENTS, RETENTION, may_read};
+use super::model::{Item, Items, Model, OWN, PAYMENTS, RETENTION, differences, may_read};
 use super::region::{OPERATION_TIMEOUT, Outcome, Region, retry};
 use crate::progress::REST;
 
@@ -63,7 +64,7 @@ impl Pair {
     }
 
     pub(super) async fn check_home(&self, when: &str) -> Outcome {
-        self.await_items(&self.home, PROPAGATION, when).await
+        self.await_items(&self.home, &self.model.items, PROPAGATION, when).await
     }
 
     /// Gives the links the time to do harm.
@@ -73,17 +74,39 @@ impl Pair {
     }
 
     pub(super) async fn check_standby(&mut self) -> Outcome {
-        self.await_items(&self.standby, OPERATION_TIMEOUT, "at the standby").await?;
+        let expected = self.model.standby_items();
+        self.await_items(&self.standby, &expected, OPERATION_TIMEOUT, "at the standby").await?;
         self.model.stale.clear();
+        self.check_local_groups().await
+    }
+
+    /// The status must name each group whose offset at home is not copied.
+    async fn check_local_groups(&self) -> Outcome {
+        for item in self.model.own_offsets.keys().filter(|it| self.model.items.contains_key(it)) {
+            let Item::Offset(group, _) = item else { continue };
+            retry(&format!("coverage: naming {group} as not copied"), async || {
+                let status = read::link_status(&self.standby.admin, &self.link(), &[]).await?;
+                let named = status.group_offsets.local_groups;
+                let is_named = named.iter().any(|it| it == group);
+                if is_named { Ok(()) } else { Err(format!("it names {named:?}").into()) }
+            })
+            .await?;
+        }
         Ok(())
     }
 
-    async fn await_items(&self, region: &Region, timeout: Duration, when: &str) -> Outcome {
+    async fn await_items(
+        &self,
+        region: &Region,
+        expected: &Items,
+        timeout: Duration,
+        when: &str,
+    ) -> Outcome {
         let mut deadline = None;
         loop {
-            let differences = self.model.differences(&region.read(&self.model).await?);
+            let differences = differences(expected, &region.read(&self.model).await?);
             if differences.is_empty() || now() > *deadline.get_or_insert(now() + timeout) {
-                return self.require_none(&differences, region, when);
+                return Self::require_none(&differences, expected, region, when);
             }
             self.await_calm().await;
             sleep(PROPAGATION).await;
@@ -96,7 +119,7 @@ impl Pair {
         sleep(PROPAGATION).await;
         let found = self.home.read(&self.model).await?;
         let unexplained = &self.model.differences(&found) - &self.model.stale;
-        self.require_none(&unexplained, &self.home, "after a failover")?;
+        Self::require_none(&unexplained, &self.model.items, &self.home, "after a failover")?;
         for (item, value) in self.model.differences(&found) {
             self.site.note(format_args!("{item} is back at {value:?}"));
         }
@@ -105,13 +128,13 @@ impl Pair {
     }
 
     fn require_none(
-        &self,
         differences: &BTreeSet<(Item, Option<i64>)>,
+        expected: &Items,
         region: &Region,
         when: &str,
     ) -> Outcome {
         let describe = |(item, found): &(Item, Option<i64>)| {
-            format!("{item} is {found:?} instead of {:?}", self.model.items.get(item))
+            format!("{item} is {found:?} instead of {:?}", expected.get(item))
         };
         let lines: Vec<String> = differences.iter().map(describe).collect();
         match lines.is_empty() {
