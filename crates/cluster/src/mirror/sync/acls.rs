@@ -80,7 +80,8 @@ impl Comparison<'_> {
             } else {
                 surplus.push(acl);
             }
-            let lasts = !acl.is_denial() && (has_moved || owned.shared.contains(&key));
+            let lasts = !acl.is_denial()
+                && (has_moved || (is_owned && is_yielded) || owned.shared.contains(&key));
             lasting.extend(lasts.then_some((acl, has_moved)));
         }
         wanted.extend(surplus.iter().flat_map(|acl| self.heirs(acl, &lasting)));
@@ -168,8 +169,8 @@ impl Comparison<'_> {
     }
 
     /// What replaces an ACL that the link gives up. Promoted resources keep their part of it. So do
-    /// the grants that it restricts and that this link does not revoke: those that have moved, and
-    /// those of other links until they have followed the source.
+    /// the grants that it restricts and that this link does not revoke: those that have moved, those
+    /// that it has yielded, and those of other links until they have followed the source.
     fn heirs(&self, acl: &Acl, lasting: &[(&Acl, bool)]) -> Vec<Acl> {
         let needs = |(grant, has_moved): &&(&Acl, bool)| {
             acl.is_denial()

@@ -153,6 +153,17 @@ fn a_link_in_the_other_direction_returns_no_revoked_entry() {
 }
 
 #[test]
+fn a_link_that_begins_to_yield_keeps_the_denials_of_its_grants() {
+    let mut world = world("+a:t~ -a:t-secret");
+    world.clusters[WEST].create_topic("w");
+    link(&mut world, "t.*");
+    world.set_link(EAST, "opposite", &settings(("w", ""), ""));
+    let younger = ledger::Link { copies_access_since: i64::MAX, ..world.link(WEST, LINK) };
+    world.clusters[WEST].replay(&ledger::link_record(LINK, Some(&younger)));
+    assert_acls(&mut world, WEST, "+a:t~ -a:t-secret +a:t");
+}
+
+#[test]
 fn a_promoted_topic_and_its_group_keep_their_permissions() {
     let mut world = world("+a:t +a:g/g +a:u");
     link(&mut world, ".*");
