@@ -26,6 +26,7 @@ pub(super) fn about_file(path: &Path, error: &std::io::Error) -> String {
 
 /// A plan that returned after a power failure would reset what has changed since.
 pub(super) fn sync_directory(broker: &Broker) -> std::io::Result<()> {
+    check_may_block("sync a directory");
     std::fs::File::open(&broker.config.metadata_log_dir)?.sync_all()
 }
 

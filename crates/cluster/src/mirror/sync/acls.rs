@@ -169,8 +169,8 @@ impl Comparison<'_> {
     }
 
     /// What replaces an ACL that the link gives up. Promoted resources keep their part of it. So do
-    /// the grants that it restricts and that this link does not revoke: those that have moved, those
-    /// that it has yielded, and those of other links until they have followed the source.
+    /// the grants that it restricts and that this link does not revoke: those that have moved,
+    /// those that it has yielded, and those of other links until they have followed the source.
     fn heirs(&self, acl: &Acl, lasting: &[(&Acl, bool)]) -> Vec<Acl> {
         let needs = |(grant, has_moved): &&(&Acl, bool)| {
             acl.is_denial()
