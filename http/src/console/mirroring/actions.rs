@@ -57,7 +57,7 @@ impl LinkAction {
         let mirrors = link.topics.iter().filter(|topic| is_switch && topic.switch.is_none());
         let mirrors: Vec<&String> = mirrors.map(|topic| &topic.name).collect();
         let groups = (self == Self::Promote).then_some(&link.group_offsets.active_groups);
-        // Once the lag is only a lower bound, its limit no longer bounds the loss.
+        // A limit on the lag does not bound the loss if the lag is only a lower bound.
         let loss = (link.truncation_warning(), link.lag.is_lower_bound);
         (&link.source_cluster_id, mirrors, groups, (self == Self::Failover).then_some(loss))
     }
