@@ -226,6 +226,9 @@ pub struct SourceCheck {
     pub warnings: Vec<String>,
     /// The source's SCRAM users that have no password in this cluster. Passwords cannot be copied.
     pub users_without_password: Vec<String>,
+    /// The link's rank in the preview, which the command must carry. `None` for a check of the
+    /// connection, and from release 0.6.0.
+    pub access_rank: Option<i64>,
     /// Only for [`CheckScope::Reversal`].
     pub reversal: Option<ReversalCheck>,
 }

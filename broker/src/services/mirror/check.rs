@@ -10,7 +10,9 @@ use milena_client::admin::Admin;
 use milena_client::client::Client;
 use milena_client::metadata::{Metadata, Topic};
 use milena_cluster::mirror::settings::describe_same_cluster_id;
-use milena_cluster::mirror::sync::{Destination, TopicPlan, describe_settings, previewed_link};
+use milena_cluster::mirror::sync::{
+    Destination, TopicPlan, describe_settings, next_access_rank, previewed_link,
+};
 use milena_cluster::mirror::view::LinkView;
 use milena_protocol::acl::AclOperation;
 use milena_protocol::api::fetch::{FetchPartition, FetchRequest, FetchTopic};
@@ -19,6 +21,7 @@ use milena_protocol::ids::{LeaderEpoch, NodeId, Uuid};
 use milena_protocol::partition::TopicPartition;
 use milena_protocol::record::batch::MAGIC_POSITION;
 use milena_reports::mirror::{CheckRequest, CheckScope, CheckedTopic, ReversalCheck, SourceCheck};
+use milena_runtime::system::clock::WallClock;
 use tokio::time::timeout;
 
 use super::candidate::{Candidate, described, select_topics};
@@ -110,8 +113,18 @@ impl Mirrors {
         let linkage = source::describe_linkage(&connection, &names).await.map_err(sentence)?;
         let view = LinkView::of(&image, &request.link);
         let is_reversal = request.scope == CheckScope::Reversal;
+        // A time from before the request can only make a promotion look older.
+        let requested_at = WallClock.now();
+        let report = match is_reversal || request.settings.copies_access() {
+            true => source::read_report(&connection, "").await?,
+            false => None,
+        };
+        let ahead_ms = report.as_ref().map(|it| it.now.saturating_sub(requested_at.0));
+        let their_links = report.as_ref().map(|it| it.links.values().map(|it| &it.link));
+        let rank = their_links.map(|links| next_access_rank(&self.cluster_id, links));
         let known = view.as_ref().map(|it| &it.link);
-        let link = previewed_link(known, &request.settings, &check.cluster_id, is_reversal);
+        let link = previewed_link(known, &request.settings, &check.cluster_id, is_reversal, rank)?;
+        check.access_rank = Some(link.access_rank);
         let mut here =
             Destination::new(&self.cluster_id, self.resolver(&image), &request.link, &link)?;
         let own = view.iter().flat_map(|view| view.topics.values());
@@ -129,7 +142,8 @@ impl Mirrors {
                 ..CheckedTopic::default()
             };
             if let Some((local, reversed)) =
-                reversal::evidence(&self.cluster_id, &candidate, &image).filter(|_| is_reversal)
+                reversal::evidence(&self.cluster_id, &candidate, &image, ahead_ms)
+                    .filter(|_| is_reversal)
             {
                 checked.mirror = local;
                 match checked.problem.take().map_or(reversed, Err) {
@@ -163,8 +177,9 @@ impl Mirrors {
             );
         }
         if is_reversal {
+            let their_links = report.unwrap_or_default().links;
             let (settings, settings_warning) =
-                reversal::inherit(&connection, &image, &linkage, request, check).await?;
+                reversal::inherit(&their_links, &image, &linkage, request, check)?;
             let plan =
                 reversal_plan::plan(self, &image, (client, &metadata), request, check).await?;
             check.reversal = Some(ReversalCheck { settings, settings_warning, ..plan });

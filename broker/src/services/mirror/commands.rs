@@ -73,7 +73,7 @@ fn describe(command: &MirrorCommand) -> String {
         MirrorCommand::Create { link, settings, .. } => {
             format!("link {link} created, from {}", settings.bootstrap)
         }
-        MirrorCommand::Alter { link, settings } => {
+        MirrorCommand::Alter { link, settings, .. } => {
             format!("link {link} altered, from {}", settings.bootstrap)
         }
         MirrorCommand::Pause { link, topics } => format!("{} paused", scope(link, topics)),

@@ -2,18 +2,15 @@
 
 use std::collections::BTreeMap;
 
-use milena_client::connection::Connection;
 use milena_cluster::metadata::image::MetadataImage;
 use milena_cluster::mirror::commands::ReversedTopic;
 use milena_cluster::mirror::epochs;
 use milena_cluster::mirror::inheritance::{self, FormerMirror};
 use milena_cluster::mirror::ledger::{self, MirroredTopic, TopicLinkage};
 use milena_cluster::mirror::settings::LinkSettings;
-use milena_protocol::error_code::ErrorCode;
-use milena_protocol::ids::{LeaderEpoch, NodeId};
+use milena_protocol::ids::LeaderEpoch;
 use milena_replication::replicas::planted::MirrorBug;
-use milena_reports::mirror::{CheckRequest, MirrorsQuery, SourceCheck};
-use milena_reports::status::query_over;
+use milena_reports::mirror::{CheckRequest, NodeLink, SourceCheck};
 
 use super::candidate::Candidate;
 use super::source::sentence;
@@ -23,11 +20,13 @@ const NOT_INHERITED: &str = "The former link's settings are not inherited: it is
     --topics and --acls, or select one link's topics.";
 
 /// If the source's topic was a mirror of one here, returns that one's name, and the evidence for
-/// reversing it or why it cannot be reversed.
+/// reversing it or why it cannot be reversed. `ahead_ms` is how far the source's clock is ahead, if
+/// that is known.
 pub(super) fn evidence(
     cluster_id: &str,
     candidate: &Candidate<'_>,
     image: &MetadataImage,
+    ahead_ms: Option<i64>,
 ) -> Option<(String, Result<ReversedTopic, String>)> {
     let theirs = candidate.linkage?.mirror.as_ref()?;
     let local = image.topic_by_id(theirs.source.id());
@@ -56,7 +55,7 @@ pub(super) fn evidence(
             topic_id: local.id().to_string(),
             source,
             promoted_epoch: promotion.epoch,
-            promoted_at: Some(promotion.at),
+            promoted_at: Some(ahead_ms.map_or(0, |ahead| promotion.at.saturating_sub(ahead))),
             source_epoch: candidate.topic.partitions.iter().map(|it| it.leader_epoch.0).max()?,
             restarted: Vec::new(),
             tails: Vec::new(),
@@ -68,8 +67,8 @@ pub(super) fn evidence(
 
 /// Returns the settings for a link that reverses the checked topics, and a warning if the former
 /// link's are unknown. A link that has mirrors keeps its own, and adds the topics.
-pub(super) async fn inherit(
-    source: &Connection,
+pub(super) fn inherit(
+    their_links: &BTreeMap<String, NodeLink>,
     image: &MetadataImage,
     linkage: &BTreeMap<String, TopicLinkage>,
     request: &CheckRequest,
@@ -78,13 +77,6 @@ pub(super) async fn inherit(
     if MirrorBug::ReversalForgetsLink.is_planted() {
         return Ok((request.settings.clone(), None));
     }
-    let their_links = match query_over(source, NodeId::NONE, &MirrorsQuery("")).await {
-        _ if !check.is_milena => BTreeMap::new(),
-        Err(error) if error.code() == Some(ErrorCode::CLUSTER_AUTHORIZATION_FAILED) => {
-            BTreeMap::new()
-        }
-        report => report.map_err(sentence)?.unwrap_or_default().links,
-    };
     let (mut mirrors, mut is_archive) = (Vec::new(), false);
     for (name, topic) in check.topics.iter().filter(|(_, it)| it.reversed.is_some()) {
         let own = entry(image, &topic.mirror);

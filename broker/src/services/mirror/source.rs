@@ -28,7 +28,8 @@ use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{LeaderEpoch, NodeId, Offset, Timestamp};
 use milena_protocol::partition::{TopicIdPartition, TopicPartition};
 use milena_replication::peers::SourceConnector;
-use milena_reports::mirror::linkage_from_json;
+use milena_reports::mirror::{MirrorsQuery, NodeMirrors, linkage_from_json};
+use milena_reports::status::query_over;
 
 /// The first version of Fetch that detects a divergence.
 pub(super) const MIN_FETCH_VERSION: i16 = 12;
@@ -165,6 +166,21 @@ pub(super) async fn read_linkage(
         reading.linkage.extend(linkage.map(|linkage| (name, linkage)));
     }
     Ok(reading)
+}
+
+/// Reads a report of the source's links, which is empty unless it runs Milena. Returns `None` to a
+/// user without DESCRIBE on that cluster.
+pub(super) async fn read_report(
+    connection: &Connection,
+    name: &str,
+) -> Result<Option<NodeMirrors>, String> {
+    if !is_milena(connection) {
+        return Ok(Some(NodeMirrors::default()));
+    }
+    match query_over(connection, NodeId::NONE, &MirrorsQuery(name)).await {
+        Err(error) if error.code() == Some(ErrorCode::CLUSTER_AUTHORIZATION_FAILED) => Ok(None),
+        report => report.map_err(sentence),
+    }
 }
 
 /// As [`read_linkage`], but leaves out the topics that cannot be described.

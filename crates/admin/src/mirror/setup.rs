@@ -77,10 +77,11 @@ pub async fn create(
     }
     progress("checking the source");
     let check = check_source(admin, &reports, link, &settings, CheckScope::Link).await?;
+    let (source_cluster_id, access_rank) = (check.cluster_id.clone(), check.access_rank);
     let setup = LinkSetup::of_check(link, check);
     setup.require_copyable()?;
-    let source_cluster_id = setup.source_cluster_id.clone();
-    let command = MirrorCommand::Create { link: link.to_owned(), settings, source_cluster_id };
+    let command =
+        MirrorCommand::Create { link: link.to_owned(), settings, source_cluster_id, access_rank };
     apply(admin, setup, command, is_dry_run, progress).await
 }
 
@@ -104,10 +105,12 @@ pub async fn alter(
     if settings == current.settings {
         return Ok(setup);
     }
+    let mut access_rank = None;
     if needs_check(&current.settings, &settings) {
         progress("checking the source");
         let check = check_source(admin, &reports, link, &settings, CheckScope::Link).await?;
         require_source(link, &current.source_cluster_id, &check)?;
+        access_rank = check.access_rank;
         let mirrors = std::mem::replace(&mut setup, LinkSetup::of_check(link, check)).topics;
         setup.topics.extend(mirrors);
         setup.require_copyable()?;
@@ -125,7 +128,8 @@ pub async fn alter(
         setup.warnings.push(warning.to_owned());
     }
     setup.is_changed = true;
-    let command = MirrorCommand::Alter { link: link.to_owned(), settings: settings.clone() };
+    let command =
+        MirrorCommand::Alter { link: link.to_owned(), settings: settings.clone(), access_rank };
     let setup = apply(admin, setup, command, is_dry_run, progress).await?;
     if !is_dry_run {
         read::await_link(admin, link, |it| it.link.settings == settings).await;
@@ -167,6 +171,7 @@ pub async fn reverse(
         reversal.end_transactions(&mut check, progress).await?;
     }
     let (topics, settings) = (reversal.topics(&check), reversal.settings);
+    let access_rank = check.access_rank;
     let setup = LinkSetup::of_check(link, check);
     if topics.is_empty() {
         return match &known {
@@ -178,8 +183,13 @@ pub async fn reverse(
     }
     let source_cluster_id = setup.source_cluster_id.clone();
     let ids: Vec<String> = topics.iter().map(|topic| topic.topic_id.clone()).collect();
-    let command =
-        MirrorCommand::Reverse { link: link.to_owned(), settings, source_cluster_id, topics };
+    let command = MirrorCommand::Reverse {
+        link: link.to_owned(),
+        settings,
+        source_cluster_id,
+        access_rank,
+        topics,
+    };
     let setup = apply(admin, setup, command, is_dry_run, progress).await?;
     if !is_dry_run {
         read::await_link(admin, link, |link| {
@@ -206,8 +216,7 @@ fn needs_check(old: &LinkSettings, new: &LinkSettings) -> bool {
         || old.topics != new.topics
         || old.prefix != new.prefix
         || old.excluded_topics.iter().any(|pattern| !new.excluded_topics.contains(pattern))
-        || (new.copies_acls && !old.copies_acls)
-        || (new.copies_quotas && !old.copies_quotas)
+        || new.gains_access(old)
 }
 
 fn require_source(link: &str, cluster_id: &str, check: &SourceCheck) -> Result<(), OperationError> {

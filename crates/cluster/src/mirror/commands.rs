@@ -8,6 +8,7 @@ use super::ledger::{FenceMethod, KnownLag, ReadOnlyFence, SourceTopic};
 use super::settings::LinkSettings;
 
 /// An operator's command. `topics` are names in this cluster; none means the whole link.
+/// `access_rank` comes from the check of the source, as [`super::ledger::Link::access_rank`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "command", rename_all = "snake_case")]
 pub enum MirrorCommand {
@@ -16,11 +17,14 @@ pub enum MirrorCommand {
         link: String,
         settings: LinkSettings,
         source_cluster_id: String,
+        access_rank: Option<i64>,
     },
     /// Replaces a link's settings. The patterns and the prefix apply to new mirrors only.
     Alter {
         link: String,
         settings: LinkSettings,
+        /// Needed only if the link begins to copy ACLs or quotas.
+        access_rank: Option<i64>,
     },
     Pause {
         link: String,
@@ -61,6 +65,7 @@ pub enum MirrorCommand {
         link: String,
         settings: LinkSettings,
         source_cluster_id: String,
+        access_rank: Option<i64>,
         topics: Vec<ReversedTopic>,
     },
     /// Deletes a link that has no mirrors, or deletes those too. Promoted topics stay.
@@ -100,7 +105,8 @@ pub struct ReversedTopic {
     pub source: SourceTopic,
     /// The epoch in which the source was promoted.
     pub promoted_epoch: i32,
-    /// When that was, in milliseconds since 1970. This cluster lacks all later tombstones.
+    /// When that was by this cluster's clock, in milliseconds since 1970; 0 if that is unknown.
+    /// This cluster lacks all later tombstones.
     pub promoted_at: Option<i64>,
     /// The highest leader epoch of the source's partitions.
     pub source_epoch: i32,

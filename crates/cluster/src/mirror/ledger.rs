@@ -42,8 +42,10 @@ pub struct Link {
     pub is_switched: bool,
     /// Whether it has reversed topics.
     pub is_reversal: bool,
-    /// When it began to copy ACLs or quotas, in milliseconds since 1970; 0 if that is unknown.
-    pub copies_access_since: i64,
+    /// Above the ranks that the source's links from this cluster had when this one began to copy
+    /// ACLs or quotas, so the older of two opposite links has the lower. 0.6.0 stores a time.
+    #[serde(rename = "copies_access_since")]
+    pub access_rank: i64,
 }
 
 impl Link {

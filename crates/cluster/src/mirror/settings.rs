@@ -65,6 +65,16 @@ impl Default for LinkSettings {
 }
 
 impl LinkSettings {
+    /// Whether they copy ACLs or quotas.
+    pub fn copies_access(&self) -> bool {
+        self.copies_acls || self.copies_quotas
+    }
+
+    /// Whether they copy ACLs or quotas that the `old` ones did not.
+    pub fn gains_access(&self, old: &Self) -> bool {
+        (self.copies_acls && !old.copies_acls) || (self.copies_quotas && !old.copies_quotas)
+    }
+
     /// Checks the values.
     ///
     /// # Errors

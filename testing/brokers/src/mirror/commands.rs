@@ -86,13 +86,19 @@ impl Commands {
     pub(super) fn creation(&self, cluster: usize) -> MirrorCommand {
         let source_cluster_id = CLUSTER_IDS[1 - cluster].to_owned();
         let settings = self.settings(cluster);
-        MirrorCommand::Create { link: link(cluster), settings, source_cluster_id }
+        MirrorCommand::Create {
+            link: link(cluster),
+            settings,
+            source_cluster_id,
+            access_rank: None,
+        }
     }
 
     pub(super) async fn limit_rate(&mut self, bytes_per_second: Option<u64>) {
         let cluster = self.site.secondary();
         let settings = LinkSettings { bytes_per_second, ..self.settings(cluster) };
-        self.send(cluster, MirrorCommand::Alter { link: link(cluster), settings }).await;
+        let command = MirrorCommand::Alter { link: link(cluster), settings, access_rank: None };
+        self.send(cluster, command).await;
     }
 
     pub(super) async fn pause(&mut self, cluster: usize, topics: Vec<String>) {
@@ -182,9 +188,10 @@ impl Commands {
             return self.site.note(format_args!("not reversible: {:?} {problems:?}", check.error));
         }
         let topics = check.topics.into_values().filter_map(|topic| topic.reversed).collect();
-        let source_cluster_id = check.cluster_id;
-        self.send(cluster, MirrorCommand::Reverse { link, settings, source_cluster_id, topics })
-            .await;
+        let (source_cluster_id, access_rank) = (check.cluster_id, check.access_rank);
+        let command =
+            MirrorCommand::Reverse { link, settings, source_cluster_id, access_rank, topics };
+        self.send(cluster, command).await;
     }
 
     /// Fences and releases the primary's orders many times, which is faster than elections.

@@ -8,6 +8,7 @@ mod error_codes;
 mod lossy_restart;
 mod machines;
 mod mirror;
+mod mirror_clocks;
 mod network_paths;
 mod partial_failures;
 #[cfg(feature = "long")]

@@ -118,7 +118,12 @@ async fn link() -> (Admin, Admin) {
     commit(&source, 1).await;
     let settings = LinkSettings { bootstrap: servers(SOURCE), ..LinkSettings::default() };
     let source_cluster_id = source.client().metadata().cluster_id.clone().unwrap();
-    let creation = MirrorCommand::Create { link: LINK.to_owned(), settings, source_cluster_id };
+    let creation = MirrorCommand::Create {
+        link: LINK.to_owned(),
+        settings,
+        source_cluster_id,
+        access_rank: None,
+    };
     execute(&destination, &Command::Mirror(creation)).await.unwrap();
     until("the group is copied", async || committed(&destination).await).await;
     (source, destination)

@@ -112,7 +112,8 @@ fn the_byte_rate_holds_a_link_back_until_it_is_removed() {
     link.until_next_round();
     let copied = link.until_progress("t", "a leader", |_| true).log_end_offset;
     assert!(copied < BATCHES / 2, "{copied} batches of 20 kB at 1 kB/s");
-    link.execute(MirrorCommand::Alter { link: NAME.into(), settings: from(&source) });
+    let settings = from(&source);
+    link.execute(MirrorCommand::Alter { link: NAME.into(), settings, access_rank: None });
     link.until_copied("t", BATCHES);
     until_equal(&source, &destination, "t");
 }

@@ -49,7 +49,12 @@ impl Link {
         let check = link.check(&settings, CheckScope::Connection);
         assert_eq!(check.error, None);
         let source_cluster_id = check.cluster_id;
-        link.execute(MirrorCommand::Create { link: NAME.into(), settings, source_cluster_id });
+        link.execute(MirrorCommand::Create {
+            link: NAME.into(),
+            settings,
+            source_cluster_id,
+            access_rank: None,
+        });
         link
     }
 
@@ -70,6 +75,7 @@ impl Link {
             link: NAME.into(),
             settings,
             source_cluster_id,
+            access_rank: check.access_rank,
             topics,
         });
         until("the reversal has caught up", || {

@@ -123,6 +123,7 @@ fn a_promotion_waits_while_copied_permissions_cannot_be_compared() {
         it.promotion_wait.as_ref().is_some_and(|wait| wait.contains("--acls=false"))
     });
     new.run(&format!("mirror alter {NAME} --acls=false"));
+    new.assert_fails(&format!("mirror alter {NAME} --quotas"), &["denies DESCRIBE"]);
     promote(&new, "");
 }
 

@@ -12,7 +12,7 @@ use milena_cluster::mirror::sync::{
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::NodeId;
 use milena_replication::replicas::planted::MirrorBug;
-use milena_reports::mirror::{COPIED_FROM, MirrorsQuery, NodeLink, NodeMirrors, SourceCheck};
+use milena_reports::mirror::{COPIED_FROM, NodeLink, NodeMirrors, SourceCheck};
 use milena_reports::status::query_over;
 use milena_reports::teams::TeamsQuery;
 
@@ -83,7 +83,7 @@ async fn plan(
     [source, local]: [&Admin; 2],
 ) -> Result<Vec<Result<AccessPlan, String>>, String> {
     let (settings, all, mut plans) = (&here.link.settings, AclFilter::default(), Vec::new());
-    if !(settings.copies_acls || settings.copies_quotas) {
+    if !settings.copies_access() {
         return Ok(plans);
     }
     let link = |(name, it): (String, NodeLink)| {
@@ -147,12 +147,7 @@ fn source_failure(error: ClientError) -> String {
 /// Reads a report of a Milena source. It is empty for a user who may not read its ACLs either.
 async fn read_report(source: &Admin, name: &str) -> Result<NodeMirrors, String> {
     let connection = source.client().any().await.map_err(sentence)?;
-    match query_over(&connection, NodeId::NONE, &MirrorsQuery(name)).await {
-        Err(error) if error.code() != Some(ErrorCode::CLUSTER_AUTHORIZATION_FAILED) => {
-            Err(sentence(error))
-        }
-        report => Ok(report.ok().flatten().unwrap_or_default()),
-    }
+    Ok(source::read_report(&connection, name).await?.unwrap_or_default())
 }
 
 async fn apply(round: Round<'_>, steps: Vec<AccessStep>) -> Result<(), String> {

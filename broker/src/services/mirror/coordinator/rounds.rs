@@ -262,7 +262,7 @@ impl Coordinator {
     /// A promotion ends the copying, so a permission that the source has revoked would stay.
     fn awaited_access(&self, view: &LinkView) -> Option<String> {
         let (error, LinkView { link, image, .. }) = (self.report.access_error.as_ref()?, view);
-        let copies = link.settings.copies_acls || link.settings.copies_quotas;
+        let copies = link.settings.copies_access();
         (copies && !access::copied_from(image, &link.source_cluster_id).is_empty()).then(|| {
             format!(
                 "the source's ACLs and quotas: {error}; to keep the last copy, use `milena mirror \
@@ -294,7 +294,7 @@ impl Coordinator {
         self.copied_access.note_done();
         self.report.access_differences.clear();
         let mut result = fence::lift_reversed(round, source).await.map_err(sentence);
-        if link.settings.copies_acls || link.settings.copies_quotas {
+        if link.settings.copies_access() {
             result =
                 result.and(access::copy(round, source, &mut self.report.access_differences).await);
         }

@@ -34,13 +34,18 @@ impl Controller {
         command: &MirrorCommand,
         context: CommandContext<'_>,
     ) -> ControllerDecision<Result<bool, ControllerError>> {
+        // Release 0.6.0 checks no rank, and orders links by time.
+        let rank = |checked: &Option<i64>| checked.unwrap_or(context.now.0);
         LedgerEdit::decide(self, context.now, |edit| {
             edit.forget_deleted_topics();
             match command {
-                MirrorCommand::Create { link, settings, source_cluster_id } => {
-                    edit.create(link, settings, source_cluster_id, context)?;
+                MirrorCommand::Create { link, settings, source_cluster_id, access_rank } => {
+                    let new = edit.new_link(link, settings, source_cluster_id, context)?;
+                    edit.create(link, &Link { access_rank: rank(access_rank), ..new })?;
                 }
-                MirrorCommand::Alter { link, settings } => edit.alter(link, settings)?,
+                MirrorCommand::Alter { link, settings, access_rank } => {
+                    edit.alter(link, settings, rank(access_rank))?;
+                }
                 MirrorCommand::Pause { link, topics } => edit.set_paused(link, topics, true)?,
                 MirrorCommand::Resume { link, topics } => edit.set_paused(link, topics, false)?,
                 MirrorCommand::Truncate { link, partitions } => {
@@ -56,9 +61,16 @@ impl Controller {
                     }
                     return edit.fail_over(link, topics, lags);
                 }
-                MirrorCommand::Reverse { link, settings, source_cluster_id, topics } => {
-                    let created = edit.new_link(link, settings, source_cluster_id, context)?;
-                    edit.set_link(link, &Link { is_reversal: true, ..created });
+                MirrorCommand::Reverse {
+                    link,
+                    settings,
+                    source_cluster_id,
+                    access_rank,
+                    topics,
+                } => {
+                    let new = edit.new_link(link, settings, source_cluster_id, context)?;
+                    let access_rank = rank(access_rank);
+                    edit.set_link(link, &Link { is_reversal: true, access_rank, ..new });
                     return edit.reverse(link, topics);
                 }
                 MirrorCommand::Delete { link, deletes_mirrors } => {
@@ -82,16 +94,9 @@ fn require_current(is_current: bool) -> Result<(), ControllerError> {
 }
 
 impl LedgerEdit<'_> {
-    fn create(
-        &mut self,
-        name: &str,
-        settings: &LinkSettings,
-        source_cluster_id: &str,
-        context: CommandContext<'_>,
-    ) -> Result<(), ControllerError> {
-        let link = self.new_link(name, settings, source_cluster_id, context)?;
+    fn create(&mut self, name: &str, link: &Link) -> Result<(), ControllerError> {
         match ledger::link(self.image, name) {
-            None => self.set_link(name, &link),
+            None => self.set_link(name, link),
             Some(known) if known.settings == link.settings => {}
             Some(_) => {
                 let message = format!(
@@ -104,12 +109,12 @@ impl LedgerEdit<'_> {
         Ok(())
     }
 
-    fn alter(&mut self, name: &str, new: &LinkSettings) -> Result<(), ControllerError> {
+    fn alter(&mut self, name: &str, new: &LinkSettings, rank: i64) -> Result<(), ControllerError> {
         new.validate().or_else(invalid)?;
         let mut link = self.link(name)?;
         let old = std::mem::replace(&mut link.settings, new.clone());
-        if (new.copies_acls && !old.copies_acls) || (new.copies_quotas && !old.copies_quotas) {
-            link.copies_access_since = self.now.0;
+        if new.gains_access(&old) {
+            link.access_rank = rank;
         }
         // A migration in stages selects its next topics after it has promoted the last.
         link.is_switched &= new.topics.iter().all(|it| old.topics.contains(it))
@@ -158,7 +163,7 @@ impl LedgerEdit<'_> {
             }));
         }
         let (settings, source_cluster_id) = (settings.clone(), source_cluster_id.to_owned());
-        Ok(Link { settings, source_cluster_id, copies_access_since: self.now.0, ..Link::default() })
+        Ok(Link { settings, source_cluster_id, ..Link::default() })
     }
 
     fn set_paused(
@@ -289,8 +294,9 @@ mod tests {
                 link: link(),
                 settings: settings(),
                 source_cluster_id: source(),
+                access_rank: None,
             },
-            MirrorCommand::Alter { link: link(), settings: settings() },
+            MirrorCommand::Alter { link: link(), settings: settings(), access_rank: None },
             MirrorCommand::Pause { link: link(), topics: Vec::new() },
             MirrorCommand::Resume { link: link(), topics: Vec::new() },
             MirrorCommand::Promote {
@@ -302,6 +308,7 @@ mod tests {
                 link: link(),
                 settings: settings(),
                 source_cluster_id: source(),
+                access_rank: None,
                 topics: Vec::new(),
             },
         ] {

@@ -104,7 +104,7 @@ impl<'a> Ownership<'a> {
         });
         let opposite =
             || source.links.iter().filter(|(_, it)| it.0.source_cluster_id == here.cluster_id);
-        let age = |link: &Link| (link.copies_access_since, link.source_cluster_id.clone());
+        let age = |link: &Link| (link.access_rank, link.source_cluster_id.clone());
         let older = opposite().find(|(_, (link, topics, hidden))| {
             let has_ended = link.has_ended(topics.iter()) && (link.is_switched || *hidden == 0);
             copies(&link.settings) && !has_ended && age(link) < age(own)

@@ -7,25 +7,39 @@ use crate::mirror::ledger::{self, FenceMethod, Link};
 use crate::mirror::name_selector::NameSelector;
 use crate::mirror::settings::LinkSettings;
 
-/// A link as it will be once it is created, altered or reversed with these settings.
+const UNRANKED: &str = "the source denies DESCRIBE on the cluster, which a link needs to copy ACLs \
+                        or quotas; allow it there, or give --acls=false --quotas=false";
+
+/// The rank of a link of this cluster that is younger than all of the source's links from it.
+pub fn next_access_rank<'a>(cluster_id: &str, source_links: impl Iterator<Item = &'a Link>) -> i64 {
+    let opposite = source_links.filter(|it| it.source_cluster_id == cluster_id);
+    opposite.map(|it| it.access_rank).max().unwrap_or(0).saturating_add(1)
+}
+
+/// A link as it will be once it is created, altered or reversed with these settings. `next_rank`
+/// is the [`next_access_rank`], if the source shows its links.
+///
+/// # Errors
+/// A sentence, if the link begins to copy ACLs or quotas and an opposite one may exist unseen.
 pub fn previewed_link(
     known: Option<&Link>,
     settings: &LinkSettings,
     source_cluster_id: &str,
     is_reversal: bool,
-) -> Link {
-    let gains = |old: &LinkSettings| {
-        (settings.copies_acls && !old.copies_acls) || (settings.copies_quotas && !old.copies_quotas)
-    };
-    let since =
-        known.filter(|it| !is_reversal && !gains(&it.settings)).map(|it| it.copies_access_since);
-    Link {
+    next_rank: Option<i64>,
+) -> Result<Link, String> {
+    let kept = known.filter(|it| !is_reversal && !settings.gains_access(&it.settings));
+    let access_rank = kept.map(|it| it.access_rank).or(next_rank);
+    if access_rank.is_none() && settings.copies_access() {
+        return Err(UNRANKED.to_owned());
+    }
+    Ok(Link {
         settings: settings.clone(),
         source_cluster_id: source_cluster_id.to_owned(),
         is_reversal: is_reversal || known.is_some_and(|it| it.is_reversal),
-        copies_access_since: since.unwrap_or(i64::MAX),
+        access_rank: access_rank.unwrap_or(0),
         ..Link::default()
-    }
+    })
 }
 
 /// The destination of a link, which may not exist yet. Making a plan changes nothing.

@@ -21,7 +21,7 @@ mod topics;
 
 pub use access::{AccessPlan, AccessReading, AccessStep, GroupTopics, copied_from};
 pub use acl::{Acl, ResourcePattern};
-pub use destination::{Destination, previewed_link};
+pub use destination::{Destination, next_access_rank, previewed_link};
 pub use groups::{SourceShareGroup, copies_group};
 pub use quota::{QuotaKey, Quotas};
 pub use topics::{SettingChanges, SettingsPlan, SourceCandidate, TopicPlan, describe_settings};

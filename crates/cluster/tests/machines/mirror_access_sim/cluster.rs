@@ -4,13 +4,21 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 
 use milena_cluster::authorization::{self, AclIndex, AclRequest, AclSubject, StandardAuthorizer};
-use milena_cluster::metadata::image::{ConfigResource, MetadataImage};
+use milena_cluster::configs::StaticValues;
+use milena_cluster::controller::Controller;
+use milena_cluster::controller::mirror::CommandContext;
+use milena_cluster::metadata::image::{
+    ConfigResource, MILENA_VERSION, MetadataImage, OWN_FORMATS_LEVEL,
+};
+use milena_cluster::mirror::commands::MirrorCommand;
 use milena_cluster::mirror::ledger::{self, MirroredTopic};
 use milena_cluster::mirror::selection::SourceSetting;
 use milena_cluster::mirror::sync::{Acl, GroupTopics, QuotaKey, Quotas, ResourcePattern};
 use milena_protocol::acl::{AclOperation, AclPatternType, AclPermission, AclResourceType};
-use milena_protocol::ids::{LeaderEpoch, Offset, Uuid};
-use milena_protocol::metadata_record::{AccessControlEntryRecord, MetadataRecord, TopicRecord};
+use milena_protocol::ids::{LeaderEpoch, NodeId, Offset, Timestamp, Uuid};
+use milena_protocol::metadata_record::{
+    AccessControlEntryRecord, FeatureLevelRecord, MetadataRecord, TopicRecord,
+};
 
 /// Parses `+USER:NAME` and `-USER:NAME`, for reading. A name is a topic, unless it starts with `g/`
 /// or `x/`. A final `~` makes it a prefix.
@@ -103,6 +111,7 @@ impl Acls {
 #[derive(Default)]
 pub struct Cluster {
     pub id: &'static str,
+    pub clock_ahead_ms: i64,
     pub image: MetadataImage,
     pub acls: Acls,
     /// The ACLs that no link has created, or that the applications have taken over.
@@ -118,6 +127,28 @@ pub struct Cluster {
 impl Cluster {
     pub fn replay(&mut self, record: &MetadataRecord) {
         self.image.replay(Offset(self.image.offset().0 + 1), LeaderEpoch(1), record).unwrap();
+    }
+
+    /// The rank that the controller gives a link for a command. Nothing changes.
+    pub fn decide_rank(&self, link: &str, command: &MirrorCommand, now: i64) -> i64 {
+        let mut controller =
+            Controller::new(NodeId(1), StaticValues::default(), self.image.clone());
+        let commit = |controller: &mut Controller, records: &[MetadataRecord]| {
+            controller
+                .replay(controller.image().offset().plus(1), LeaderEpoch(1), records)
+                .unwrap();
+        };
+        let level =
+            FeatureLevelRecord { name: MILENA_VERSION.into(), feature_level: OWN_FORMATS_LEVEL };
+        commit(&mut controller, &[level.into()]);
+        let now = Timestamp(now + self.clock_ahead_ms);
+        let decision = controller
+            .command_mirror(command, CommandContext { cluster_id: self.id, now, random: 1 });
+        decision.response.unwrap();
+        if !decision.records.is_empty() {
+            commit(&mut controller, &decision.records);
+        }
+        ledger::link(controller.image(), link).unwrap().access_rank
     }
 
     pub fn topics(&self) -> Vec<String> {

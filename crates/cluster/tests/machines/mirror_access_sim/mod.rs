@@ -1,6 +1,6 @@
 //! Simulates a link's plan for topics, settings, ACLs and quotas, with changes in both clusters,
-//! failed and half-applied rounds, promotions, reversals, and several links. `checks` has the
-//! invariants.
+//! failed and half-applied rounds, promotions, reversals, several links, and skewed clocks.
+//! `checks` has the invariants.
 //!
 //! A seed determines the whole run: `MIRROR_ACCESS_SEEDS=N` runs that many, and
 //! `MIRROR_ACCESS_SEED=S` shows one.
@@ -32,6 +32,7 @@ const SELECTIONS: [(&str, &str); 4] =
 
 fn settings((topics, excluded): (&str, &str), prefix: &str) -> LinkSettings {
     LinkSettings {
+        bootstrap: "source:9092".into(),
         topics: vec![topics.into()],
         excluded_topics: Vec::from_iter((!excluded.is_empty()).then(|| excluded.into())),
         prefix: prefix.into(),

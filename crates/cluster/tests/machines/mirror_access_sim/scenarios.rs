@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use milena_cluster::mirror::ledger;
+use milena_cluster::mirror::settings::LinkSettings;
 
 use super::checks::converge;
 use super::cluster::{acl, quota};
@@ -153,12 +154,47 @@ fn a_link_in_the_other_direction_returns_no_revoked_entry() {
 }
 
 #[test]
+fn a_created_altered_or_reversed_link_yields_whichever_clock_is_ahead() {
+    let changes: [fn(&mut World); 3] = [
+        |world| drop(world.set_link(EAST, LINK, &settings(("w", ""), ""))),
+        |world| {
+            let full = settings(("w", ""), "");
+            world.set_link(EAST, LINK, &LinkSettings { copies_quotas: false, ..full.clone() });
+            // The first link is now the younger, until the other one is altered.
+            world.set_link(
+                WEST,
+                LINK,
+                &LinkSettings { copies_quotas: false, ..settings((".*", ""), "") },
+            );
+            link(world, ".*");
+            world.set_link(EAST, LINK, &full);
+        },
+        |world| {
+            world.promote(WEST, LINK, Some("t"));
+            world.reverse(EAST, LINK).unwrap();
+        },
+    ];
+    for (change, ahead) in changes.into_iter().flat_map(|it| [(it, EAST), (it, WEST)]) {
+        let mut world = world("+a:t +a:u");
+        world.clusters[ahead].clock_ahead_ms = 7_200_000;
+        world.clusters[WEST].create_topic("w");
+        link(&mut world, ".*");
+        change(&mut world);
+        let yields = [EAST, WEST].map(|side| {
+            let [acls, _] = world.round(side, LINK).access;
+            acls.differences.iter().any(|it| it.contains("copies them from this"))
+        });
+        assert_eq!(yields, [true, false], "with the clock of {ahead} ahead");
+    }
+}
+
+#[test]
 fn a_link_that_begins_to_yield_keeps_the_denials_of_its_grants() {
     let mut world = world("+a:t~ -a:t-secret");
     world.clusters[WEST].create_topic("w");
     link(&mut world, "t.*");
     world.set_link(EAST, "opposite", &settings(("w", ""), ""));
-    let younger = ledger::Link { copies_access_since: i64::MAX, ..world.link(WEST, LINK) };
+    let younger = ledger::Link { access_rank: i64::MAX, ..world.link(WEST, LINK) };
     world.clusters[WEST].replay(&ledger::link_record(LINK, Some(&younger)));
     assert_acls(&mut world, WEST, "+a:t~ -a:t-secret +a:t");
 }

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use milena_cluster::configs::{ConfigResolver, StaticValues};
-use milena_cluster::mirror::commands::SourceShape;
+use milena_cluster::mirror::commands::{MirrorCommand, SourceShape};
 use milena_cluster::mirror::inheritance::{self, FormerMirror};
 use milena_cluster::mirror::ledger::{
     self, Link, MirrorPhase, MirroredTopic, Promotion, SourceTopic,
@@ -11,7 +11,7 @@ use milena_cluster::mirror::ledger::{
 use milena_cluster::mirror::settings::LinkSettings;
 use milena_cluster::mirror::sync::{
     AccessPlan, AccessReading, AccessStep, Destination, SettingChanges, SourceCandidate, TopicPlan,
-    copied_from, describe_settings, previewed_link,
+    copied_from, describe_settings, next_access_rank, previewed_link,
 };
 use milena_protocol::ids::NodeId;
 use milena_seeds::Rng;
@@ -56,7 +56,8 @@ pub struct World {
 
 impl World {
     pub fn new(seed: u64, bug: Option<PlantedBug>, is_traced: bool) -> Self {
-        let clusters = ["east", "west"].map(|id| Cluster { id, ..Cluster::default() });
+        let mut clusters = ["east", "west"].map(|id| Cluster { id, ..Cluster::default() });
+        clusters[(seed % 2) as Side].clock_ahead_ms = 3_600_000;
         let (rng, report, statics) = (Rng::new(seed), Report::default(), StaticValues::default());
         Self { clusters, rng, report, bug, failures: 0, is_traced, statics }
     }
@@ -122,7 +123,10 @@ impl World {
     ) -> Plan {
         let (known, source) =
             (ledger::link(&self.clusters[side].image, name), self.clusters[1 - side].id);
-        let mut link = previewed_link(known.as_ref(), settings, source, !reversed.is_empty());
+        let theirs = ledger::links(&self.clusters[1 - side].image);
+        let rank = Some(next_access_rank(self.clusters[side].id, theirs.values()));
+        let mut link =
+            previewed_link(known.as_ref(), settings, source, !reversed.is_empty(), rank).unwrap();
         let preview = self.plan(
             side,
             name,
@@ -132,7 +136,8 @@ impl World {
         );
         let situation = if reversed.is_empty() { "link" } else { "reversal" };
         self.note(situation, || format!("{name} of {side}: {settings:?} {reversed:?}"));
-        link.copies_access_since = link.copies_access_since.min(self.now());
+        let command = command(name, &link, known.is_some(), !reversed.is_empty());
+        link.access_rank = self.clusters[side].decide_rank(name, &command, self.now());
         self.clusters[side].replay(&ledger::link_record(name, Some(&link)));
         reversed.iter().for_each(|(source, topic)| self.start_mirror(side, name, source, topic));
         self.run_round(side, name, Some(&preview));
@@ -324,5 +329,18 @@ impl World {
                 self.clusters[side].quotas.extend(value.map(|it| (quota.clone(), it)));
             }
         }
+    }
+}
+
+/// The command that follows the preview of a link.
+fn command(name: &str, previewed: &Link, is_known: bool, is_reversal: bool) -> MirrorCommand {
+    let Link { settings, source_cluster_id, access_rank, .. } = previewed.clone();
+    let (link, access_rank, topics) = (name.to_owned(), Some(access_rank), Vec::new());
+    match (is_reversal, is_known) {
+        (true, _) => {
+            MirrorCommand::Reverse { link, settings, source_cluster_id, access_rank, topics }
+        }
+        (false, true) => MirrorCommand::Alter { link, settings, access_rank },
+        (false, false) => MirrorCommand::Create { link, settings, source_cluster_id, access_rank },
     }
 }

@@ -78,7 +78,12 @@ impl World {
         };
         world.regions[0].create_topics();
         let (link, source_cluster_id) = (LINK.to_owned(), CLUSTER_IDS[0].to_owned());
-        let create = MirrorCommand::Create { link, settings: settings(), source_cluster_id };
+        let create = MirrorCommand::Create {
+            link,
+            settings: settings(),
+            source_cluster_id,
+            access_rank: None,
+        };
         world.regions[1].command(&create).expect("a link");
         let mirrors = (200..).zip(TOPICS).map(|(id, (name, partitions))| NewMirror {
             name: name.to_owned(),
@@ -337,7 +342,8 @@ impl World {
         }
         let (link, source_cluster_id) = (LINK.to_owned(), CLUSTER_IDS[primary].to_owned());
         let (settings, topics) = (settings(), topics.to_vec());
-        let reverse = MirrorCommand::Reverse { link, settings, source_cluster_id, topics };
+        let reverse =
+            MirrorCommand::Reverse { link, settings, source_cluster_id, access_rank: None, topics };
         self.command(at, &reverse).expect("the other cluster was promoted last");
         let groups = self.regions[at].groups.values_mut();
         groups.for_each(|group| group.has_run = !group.committed.is_empty());

@@ -88,7 +88,9 @@ impl Lane {
         .await?;
         let check = retry(TIMEOUT, async || mirror.check(source, CheckScope::Connection).await);
         let (source_cluster_id, settings) = (check.await?.cluster_id, source.as_source.clone());
-        mirror.command(MirrorCommand::Create { link: name, settings, source_cluster_id }).await?;
+        let creation =
+            MirrorCommand::Create { link: name, settings, source_cluster_id, access_rank: None };
+        mirror.command(creation).await?;
         retry(TIMEOUT, async || mirror.group_offset().await).await.map(drop)
     }
 
@@ -194,6 +196,7 @@ impl Lane {
                 settings: new.as_source.clone(),
                 topics: vec![reversed.ok_or_else(|| format!("the check finds {check:?}"))?],
                 source_cluster_id: check.cluster_id,
+                access_rank: check.access_rank,
             })
         });
         old.command(command.await?).await
