@@ -4,13 +4,14 @@ use std::io::{ErrorKind, Write};
 use std::path::{Path, PathBuf};
 
 use clap::{Args, ValueEnum};
+use milena_cluster::backup::UndatedOffsets;
 use milena_protocol::ids::Timestamp;
 use milena_protocol::metadata_record::MetadataRecord;
 use milena_reports::format::timestamp;
 use milena_runtime::system::entropy::new_uuid;
 use milena_runtime::system::private_file;
 use milena_tier::backup::{
-    RestoreMode, RestorePlan, RestoreReport, RestoredTopic, UndatedOffsets, prepare_restore,
+    RestoreMode, RestorePlan, RestoreReport, RestoredTopic, prepare_restore,
 };
 use serde_json::json;
 

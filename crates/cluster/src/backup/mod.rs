@@ -28,4 +28,7 @@ pub use restore_steps::{RestoreStep, is_new_and_alone, metadata_steps, with_adde
 pub use schedule::{StateSchedule, controller_pause, recheck_interval, thinning_pause, tree_pause};
 pub use thinning::VersionRetention;
 pub use topic_check::has_topics;
-pub use versions::{OffsetReading, OffsetVersion, PeerClock, ReadingTime, RestoredOffsets};
+pub use versions::{
+    CoordinatorOffsets, OffsetReading, OffsetVersion, PeerClock, ReadingTime, RestoredOffsets,
+    UndatedOffsets,
+};

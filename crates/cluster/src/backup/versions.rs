@@ -11,7 +11,7 @@ use milena_protocol::codec::Text;
 use milena_protocol::ids::{LeaderEpoch, Offset, PartitionIndex, Timestamp};
 
 use crate::finished_ranges::FinishedRanges;
-use crate::tier::SavedOffset;
+use crate::tier::{SavedMetadata, SavedOffset};
 
 /// How far ahead the clock of a broker that cannot be queried may be. Beyond it, nodes doubt their
 /// clocks.
@@ -106,6 +106,44 @@ impl OffsetVersion {
     }
 }
 
+/// What a restore does with offsets that have no time, and so can be ahead of their output.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum UndatedOffsets {
+    /// Their groups may skip input whose output is lost.
+    Keep,
+    /// Their groups return to the last offsets that skip nothing, or else to the first record.
+    Rewind,
+}
+
+/// The intact objects of one coordinator among which a restore chooses.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct CoordinatorOffsets {
+    /// The newest version that is restorable.
+    pub restorable: Option<Vec<SavedOffset>>,
+    /// The newest version, if it is not restorable.
+    pub pending: Option<Vec<SavedOffset>>,
+    /// The object that the previous release knows, if [`Self::needs_unversioned`].
+    pub unversioned: Option<Vec<SavedOffset>>,
+    /// Whether that has the notes of dead letters, which are saved after their records.
+    pub are_notes: bool,
+}
+
+impl CoordinatorOffsets {
+    /// Until the upgrade is finished, the unversioned object is written before each version.
+    pub fn needs_unversioned(&self, metadata: &SavedMetadata) -> bool {
+        self.restorable.is_none() || !metadata.is_upgrade_finished()
+    }
+
+    /// Whether the unversioned object has [`UndatedOffsets`].
+    pub fn is_undated(&self) -> bool {
+        self.unversioned.as_ref().is_some_and(|last| match &self.restorable {
+            None => !last.is_empty() && !self.are_notes,
+            // The previous release has taken over, and writes no versions.
+            Some(restorable) => self.pending.is_none() && last != restorable,
+        })
+    }
+}
+
 /// The offsets with which a restored cluster starts.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RestoredOffsets {
@@ -117,11 +155,31 @@ pub struct RestoredOffsets {
 }
 
 impl RestoredOffsets {
+    /// Chooses among the saved offsets of one kind of group. The `inherited` ones are those that an
+    /// earlier restore has taken over.
+    pub fn choose(
+        inherited: Vec<SavedOffset>,
+        coordinators: Vec<CoordinatorOffsets>,
+        choice: Option<UndatedOffsets>,
+    ) -> Self {
+        let (mut restorable, mut newest) = (inherited, Vec::new());
+        for own in coordinators {
+            let is_kept = own.is_undated() && choice != Some(UndatedOffsets::Rewind);
+            restorable.extend(own.restorable.into_iter().flatten());
+            newest.extend(own.pending.into_iter().flatten());
+            match own.are_notes || is_kept {
+                true => restorable.extend(own.unversioned.into_iter().flatten()),
+                false => newest.extend(own.unversioned.into_iter().flatten()),
+            }
+        }
+        Self::of(restorable, newest)
+    }
+
     /// Combines the offsets of the newest restorable versions with those of the newest versions. In
     /// each list, a later entry replaces an earlier one.
     ///
     /// Without an offset, a consumer would start at the end by default, and skip records.
-    pub fn of(restorable: Vec<SavedOffset>, newest: Vec<SavedOffset>) -> Self {
+    fn of(restorable: Vec<SavedOffset>, newest: Vec<SavedOffset>) -> Self {
         let by_key = |offsets: Vec<SavedOffset>| -> BTreeMap<_, _> {
             let entry = |it: SavedOffset| ((it.group.clone(), it.topic_id, it.partition), it);
             offsets.into_iter().map(entry).collect()

@@ -16,9 +16,7 @@ mod zookeeper;
 pub use checkpoints::{load_checkpoints, save_checkpoints};
 pub use metadata::{EmptyBucket, check_owner, create_cluster, load_cluster, save_cluster};
 pub use offset_versions::{pass_barrier, save_versions, store_horizon, thin_versions};
-pub use offsets::{
-    UndatedOffsets, delete_stale_offsets, save_offsets, stored_coordinators, verify_offsets,
-};
+pub use offsets::{delete_stale_offsets, save_offsets, stored_coordinators, verify_offsets};
 pub use purge::purge_topic;
 pub use rebuild::{ManifestRebuilder, RebuildReport};
 pub use restore::{RestoreMode, RestorePlan, RestoreReport, RestoredTopic, prepare_restore};

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use milena_cluster::backup::{Horizon, RestoredOffsets};
+use milena_cluster::backup::{CoordinatorOffsets, Horizon, RestoredOffsets, UndatedOffsets};
 use milena_cluster::tier::{BucketOwner, Checkpoints, SavedCluster, SavedOffset};
 use milena_protocol::ids::{LeaderEpoch, PartitionIndex, Timestamp};
 
@@ -20,15 +20,6 @@ use crate::store::{Condition, Store};
 const INHERITED: &str = "inherited";
 /// A running cluster can delete a version between its listing and its reading.
 const LOAD_ATTEMPTS: usize = 3;
-
-/// What a restore does with offsets that have no time, and so can be ahead of their output.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum UndatedOffsets {
-    /// Their groups may skip input whose output is lost.
-    Keep,
-    /// Their groups return to the last offsets that skip nothing, or else to the first record.
-    Rewind,
-}
 
 /// Replaces the unversioned offsets of a coordinator, unless a later leader has saved some.
 pub async fn save_offsets(
@@ -163,7 +154,7 @@ async fn try_load(
     // After the listing, so that it is not older than the one by which versions were deleted.
     let stored = load_horizon(store, cluster.owner).await?.0.and_then(|it| it.at);
     let horizon = Horizon::default().advance(stored, checkpoints, &cluster.metadata.topics);
-    let (mut restorable, mut newest, mut damage) = (Vec::new(), Vec::new(), Vec::new());
+    let (mut inherited, mut coordinators, mut damage) = (Vec::new(), Vec::new(), Vec::new());
     let mut unless_damaged = |loaded| match loaded {
         Err(error @ TierError::Damaged { .. }) => {
             damage.push(format!("the offsets of some groups: {error}"));
@@ -174,41 +165,30 @@ async fn try_load(
     let key = format!("{folder}/{INHERITED}");
     if let Some((bytes, _)) = unless_missing(store.get(&key).await)? {
         let decoded = backup::decode_offsets(&key, &bytes).map(|(_, offsets)| offsets);
-        restorable.extend(unless_damaged(decoded)?.into_iter().flatten());
+        inherited = unless_damaged(decoded)?.unwrap_or_default();
     }
-    let mut has_undated = false;
     for own in by_coordinator(&versions) {
         let (unversioned, own) = split_unversioned(own);
-        let (mut safe, mut pending) = (None, None);
+        let are_notes = unversioned.is_some_and(|it| it.coordinator == LETTER_NOTES.1);
+        let mut found = CoordinatorOffsets { are_notes, ..CoordinatorOffsets::default() };
         for (version, _) in own.iter().rev() {
-            let found = if version.is_restorable(horizon) { &mut safe } else { &mut pending };
-            if found.is_none() {
-                *found = unless_damaged(load_version(store, &folder, *version).await)?;
+            let slot = match version.is_restorable(horizon) {
+                true => &mut found.restorable,
+                false => &mut found.pending,
+            };
+            if slot.is_none() {
+                *slot = unless_damaged(load_version(store, &folder, *version).await)?;
             }
-            if safe.is_some() {
+            if found.restorable.is_some() {
                 break;
             }
         }
-        // Until the upgrade is finished, it is written before each version.
-        let is_needed = safe.is_none() || !cluster.metadata.is_upgrade_finished();
-        let last = match unversioned.filter(|_| is_needed) {
-            Some(version) => unless_damaged(load_version(store, &folder, version).await)?,
-            None => None,
-        };
-        let are_notes = unversioned.is_some_and(|it| it.coordinator == LETTER_NOTES.1);
-        let is_undated = last.as_ref().is_some_and(|last| match &safe {
-            None => !last.is_empty() && !are_notes,
-            // The previous release has taken over, and writes no versions.
-            Some(safe) => pending.is_none() && last != safe,
-        });
-        has_undated |= is_undated;
-        restorable.extend(safe.into_iter().flatten());
-        newest.extend(pending.into_iter().flatten());
-        match are_notes || (is_undated && choice != Some(UndatedOffsets::Rewind)) {
-            true => restorable.extend(last.into_iter().flatten()),
-            false => newest.extend(last.into_iter().flatten()),
+        if let Some(version) = unversioned.filter(|_| found.needs_unversioned(&cluster.metadata)) {
+            found.unversioned = unless_damaged(load_version(store, &folder, version).await)?;
         }
+        coordinators.push(found);
     }
-    let restored = RestoredOffsets::of(restorable, newest);
+    let has_undated = coordinators.iter().any(CoordinatorOffsets::is_undated);
+    let restored = RestoredOffsets::choose(inherited, coordinators, choice);
     Ok(LoadedOffsets { restored, horizon, has_undated, damage })
 }

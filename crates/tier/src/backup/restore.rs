@@ -10,6 +10,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
+use milena_cluster::backup::UndatedOffsets;
 use milena_cluster::configs::broker_keys;
 use milena_cluster::metadata::image::{LETTER_NOTES_TOPIC, ZOOKEEPER_TOPIC};
 use milena_cluster::tier::{
@@ -19,7 +20,6 @@ use milena_protocol::codec::Text;
 use milena_protocol::ids::{LeaderEpoch, Offset, PartitionIndex, ProducerId, Timestamp, Uuid};
 use milena_protocol::metadata_record::{MetadataRecord, ProducerIdsRecord};
 
-use super::offsets::UndatedOffsets;
 use super::verify::{self, PartitionCheck, VerifyDepth};
 use super::zookeeper::{self, TreeCheck};
 use super::{checkpoints, metadata, offset_versions, offsets};

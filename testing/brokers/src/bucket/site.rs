@@ -7,11 +7,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use milena_cluster::backup::UndatedOffsets;
 use milena_nemesis::operator::{CopyKind, Failure, Plan, Site, StoreFault};
 use milena_runtime::config::{Config, ConfigSources, Secret};
 use milena_runtime::system::entropy::new_uuid;
 use milena_storage::disk::FaultDisk;
-use milena_tier::backup::{RestoreMode, RestorePlan, UndatedOffsets, prepare_restore};
+use milena_tier::backup::{RestoreMode, RestorePlan, prepare_restore};
 use milena_tier::store::Store;
 use tokio::time::sleep;
 use turmoil::Sim;

@@ -3,14 +3,15 @@ mod versions;
 
 use std::sync::Arc;
 
+use milena_cluster::backup::UndatedOffsets;
 use milena_cluster::finished_ranges::FinishedRanges;
 use milena_cluster::tier::{BucketOwner, SavedCluster, SavedMetadata, SavedOffset, SavedTopic};
 use milena_protocol::ids::{LeaderEpoch, Offset, PartitionIndex, Uuid};
 
 use super::fixture::{PARTITION, append, claimed, content};
 use crate::backup::{
-    EmptyBucket, RestoreMode, RestorePlan, SavedTree, UndatedOffsets, check_owner, load_tree,
-    prepare_restore, save_cluster, save_offsets, save_tree,
+    EmptyBucket, RestoreMode, RestorePlan, SavedTree, check_owner, load_tree, prepare_restore,
+    save_cluster, save_offsets, save_tree,
 };
 use crate::layout::GroupKind;
 use crate::layout::object_key;

@@ -2,14 +2,16 @@
 
 use std::sync::Arc;
 
-use milena_cluster::backup::{Horizon, OffsetReading, OffsetSaver, ReadingTime, VersionRetention};
+use milena_cluster::backup::{
+    Horizon, OffsetReading, OffsetSaver, ReadingTime, UndatedOffsets, VersionRetention,
+};
 use milena_cluster::tier::{BucketOwner, Change, Checkpoint, SavedOffset};
 use milena_protocol::ids::{LeaderEpoch, NodeId, Offset, PartitionIndex, Timestamp, Uuid};
 
 use super::{OWNER, cluster, committed, restore, saved};
 use crate::backup::{
-    RestoreMode, UndatedOffsets, delete_stale_offsets, load_checkpoints, load_topic_offsets,
-    prepare_restore, save_checkpoints, save_offsets, save_versions, thin_versions, verify_offsets,
+    RestoreMode, delete_stale_offsets, load_checkpoints, load_topic_offsets, prepare_restore,
+    save_checkpoints, save_offsets, save_versions, thin_versions, verify_offsets,
 };
 use crate::layout::{GroupKind, offsets_folder};
 use crate::store::{CountedStore, MemoryStore, Store};
