@@ -40,6 +40,12 @@ fn an_original_that_was_down_during_a_drill_keeps_the_records_on_its_disk() {
 }
 
 #[test]
+fn records_that_a_copy_has_expired_block_a_consumer_only_until_the_conflict_is_resolved() {
+    let actions = format!("write,short-retention,{}clone", "pause,".repeat(7));
+    assert_eq!(violation(&mut example(24, &actions)), None);
+}
+
+#[test]
 fn a_log_that_is_trimmed_beyond_the_bucket_keeps_its_end_over_a_restart() {
     let actions = "write,flush,outage,write,trim,trim,trim,pause,pause,pause,stop,pause,write";
     for seed in [2, 4, 8, 10] {

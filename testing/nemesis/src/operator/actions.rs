@@ -67,7 +67,10 @@ impl<S: Site> Operator<'_, S> {
         self.transcript.note("no more faults");
         self.heal().await?;
         self.verify(true).await?;
-        self.resolve().await?;
+        if self.workload.models.iter().any(TopicModel::is_contested) {
+            self.overwrite_bucket().await?;
+            self.verify(true).await.map_err(|error| format!("after the conflict: {error}"))?;
+        }
         self.flush(TIMEOUT).await?;
         self.transcript.note("the last restore");
         self.restore(false).await?;
@@ -196,7 +199,8 @@ impl<S: Site> Operator<'_, S> {
 
     async fn verify(&mut self, is_settled: bool) -> Result<(), Failure> {
         for (name, model) in TOPICS.into_iter().zip(&mut self.workload.models) {
-            let reading = self.session.read(name, model.offsets().end, is_settled).await;
+            let readable = model.readable((self.transcript.now)());
+            let reading = self.session.read(name, readable, is_settled).await;
             let reading = reading.map_err(|error| format!("{name}: {error}"))?;
             let (offsets, end) = (reading.records.keys(), reading.end);
             self.transcript.note(format_args!("  {name} has {offsets:?} below {end}"));

@@ -82,6 +82,16 @@ impl TopicModel {
         self.is_tiered && self.contested_end.is_some()
     }
 
+    /// The offsets that must be readable. The retention of a copy deletes records in the bucket,
+    /// and the original resets no consumer over them until the conflict is resolved.
+    pub(super) fn readable(&self, now: i64) -> std::ops::Range<i64> {
+        if self.contested_end.is_none() || self.retention_ms.is_none() {
+            return 0..self.end;
+        }
+        let unexpired = self.known.iter().find(|(_, it)| !self.has_expired(&it.0, now));
+        unexpired.map_or(self.end, |(offset, _)| *offset)..self.end
+    }
+
     pub(super) fn acknowledge(
         &mut self,
         offset: i64,

@@ -1,6 +1,7 @@
 //! The requests of the operator and the workload. Every topic has one partition.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -136,15 +137,15 @@ impl Session {
         }
     }
 
-    /// Reads the committed records, once the log has reached `end`. With `is_settled`, also waits
-    /// until no transaction is open below it.
+    /// Reads the committed records from `start` on, once the log has reached `end`. With
+    /// `is_settled`, also waits until no transaction is open below it.
     pub(super) async fn read(
         &self,
         topic: &str,
-        end: i64,
+        Range { start, end }: Range<i64>,
         is_settled: bool,
     ) -> Result<Reading, Failure> {
-        let mut reading = Reading::default();
+        let mut reading = Reading { end: start, ..Reading::default() };
         let read = async || {
             self.admin.client().forget(&[topic]);
             loop {
