@@ -8,7 +8,11 @@
 use std::fs;
 use std::process::Command;
 
-use super::restart::{await_in_sync, end, restart};
+use milena_client::admin::Admin;
+use milena_cluster::sign_out::SignOut;
+use milena_reports::command;
+
+use super::restart::{await_in_sync, block_on, end, restart};
 use super::{fast_writes, rejection};
 use crate::cluster::plan::{ClusterNode, NodeId};
 use crate::deployment::Deployment;
@@ -48,6 +52,19 @@ pub fn upgrade_all(deployment: &mut Deployment) -> RunResult {
     voters_first(deployment).into_iter().try_for_each(|node| {
         install(deployment, node, false)?;
         restart(deployment, node, false)
+    })?;
+    store_sign_out(deployment)
+}
+
+/// Leaves an entry in the metadata that needs no feature level, and that a rollback must ignore.
+fn store_sign_out(deployment: &Deployment) -> RunResult {
+    let (token_id, user) = ("nemesis".to_owned(), "nemesis".to_owned());
+    let sign_out = command::Command::SignOut(SignOut { token_id, user, expires_at_ms: i64::MAX });
+    retry("store a sign-out", || {
+        block_on(async {
+            let admin = Admin::new(deployment.access().connect().await?);
+            Ok(command::execute(&admin, &sign_out).await.map(drop)?)
+        })
     })
 }
 
@@ -72,7 +89,7 @@ fn roll(deployment: &mut Deployment, hit: &mut Hit, is_rollback: bool) -> RunRes
                 false => step(deployment)?,
             }
         }
-        Ok(())
+        if is_rollback { Ok(()) } else { store_sign_out(deployment) }
     })
 }
 
