@@ -7,6 +7,7 @@ use std::ops::Deref;
 use std::sync::{Arc, OnceLock};
 
 use milena_cluster::backup::{OffsetSaver, RemovalBarrier};
+use milena_cluster::client_state::GrowthLedger;
 use milena_cluster::configs::ConfigResolver;
 use milena_cluster::metadata::image::MetadataImage;
 use milena_cluster::metadata::reporter::cluster_reporter;
@@ -96,6 +97,8 @@ pub struct Subsystems {
     pub limits: Arc<ClientLimits>,
     /// The memory for the state that clients cause.
     pub state_budgets: Arc<StateBudgets>,
+    /// Who has made the topic of notes about dead letters grow.
+    pub letter_notes_growth: parking_lot::Mutex<GrowthLedger>,
     pub metrics: Metrics,
     /// Records request spans; `None` without a collector.
     pub tracer: Option<Arc<Tracer>>,

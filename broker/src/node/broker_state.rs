@@ -146,6 +146,7 @@ pub(super) fn new_broker(
             token_key: token_key(config.get(broker_keys::DELEGATION_TOKEN_SECRET_KEY)),
         },
         state_budgets: limits.states().clone(),
+        letter_notes_growth: Default::default(),
         limits,
         tracer,
         diagnostics,

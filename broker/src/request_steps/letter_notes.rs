@@ -5,6 +5,7 @@
 
 use bytes::Bytes;
 use milena_client::dead_letters::DeadLetterTopic;
+use milena_cluster::client_state::StateLevel;
 use milena_cluster::metadata::image::{MetadataImage, TopicImage};
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{PartitionIndex, Uuid};
@@ -12,10 +13,17 @@ use milena_protocol::record::budget::max_record_bytes;
 use milena_protocol::record::rebuild::{self, stream};
 use milena_protocol::record::run::Batches;
 use milena_protocol::record::{Batch, record::Record};
+use milena_replication::replicas::partition::Partition;
+use milena_runtime::limits::state_budget::Origin;
 use milena_runtime::request::RequestContext;
 use milena_runtime::security::{AclOperation, AclResource};
 
 use crate::broker::Broker;
+
+/// The limit of the topic's size for owners. It is in segments, because compaction frees no less.
+const MAX_SEGMENTS: usize = 8;
+/// A fetch copies no further batch once it has copied this much.
+const MAX_COPIED_BYTES: usize = 4 << 20;
 
 /// The topic that a note is about. Only one spelling of a key counts, or compaction would not bound
 /// the number of notes.
@@ -38,7 +46,20 @@ pub fn may_write(broker: &Broker, context: &RequestContext, note: &Record<'_>) -
         && broker.allows(context, AclOperation::Write, AclResource::TransactionalId(&id))
 }
 
-/// Copies fetched batches without the notes about topics that a client may not read.
+/// Counts a batch if the topic, which belongs to no namespace, has space for it. The last quarter
+/// is kept for the clients that have written little.
+pub fn admit(broker: &Broker, context: &RequestContext, notes: &Partition, bytes: usize) -> bool {
+    let config = broker.replicas.log_config(&broker.metadata.image(), notes.topic());
+    let level = StateLevel {
+        used_bytes: usize::try_from(notes.reader().size_bytes()).unwrap_or(usize::MAX),
+        limit_bytes: MAX_SEGMENTS.saturating_mul(config.segment_bytes as usize),
+    };
+    let origin = Origin::of(context).to_string();
+    broker.letter_notes_growth.lock().admit(level, level, &origin, bytes).is_ok()
+}
+
+/// Copies the first of the fetched batches without the notes about topics that a client may not
+/// read. `copied_bytes` is the size of the fetch's earlier copies.
 ///
 /// # Errors
 /// If a batch is unreadable. To omit it would have dead letters sent back twice.
@@ -46,6 +67,7 @@ pub fn visible(
     broker: &Broker,
     context: &RequestContext,
     batches: &[u8],
+    copied_bytes: usize,
 ) -> Result<Bytes, ErrorCode> {
     let (image, authorizer) = (broker.metadata.image_owned(), &broker.security.authorizer);
     let is_visible = |note: &Record<'_>| {
@@ -55,10 +77,13 @@ pub fn visible(
         })
     };
     let mut kept = Vec::new();
-    let copied = Batches::new(batches).try_for_each(|it| copy_batch(&it, is_visible, &mut kept));
+    let copied = Batches::new(batches).try_for_each(|batch| {
+        let is_full = copied_bytes + kept.len() >= MAX_COPIED_BYTES;
+        if is_full { Some(()) } else { copy_batch(&batch, is_visible, &mut kept) }
+    });
     match copied {
         _ if !milena_storage::is_intact(batches) => Err(ErrorCode::KAFKA_STORAGE_ERROR),
-        Some(()) => Ok(kept.into()),
+        Some(()) => Ok(kept.into_boxed_slice().into()),
         None => Err(ErrorCode::CORRUPT_MESSAGE),
     }
 }

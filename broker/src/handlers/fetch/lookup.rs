@@ -82,9 +82,14 @@ impl FetchOperation<'_> {
     }
 
     /// Removes the notes of other teams for a client without Read on all notes, and returns whether
-    /// the records are now a copy.
+    /// the records are now a copy. A copy counts in `copied_bytes`, and no longer as a view.
     #[cold]
-    pub(super) fn withhold_foreign_notes(&self, found: &mut PartitionReadResult) -> bool {
+    pub(super) fn withhold_foreign_notes(
+        &self,
+        found: &mut PartitionReadResult,
+        accounting: &mut ResponseAccounting,
+        copied_bytes: &mut usize,
+    ) -> bool {
         let (broker, context) = (self.broker, self.context);
         let (authorizer, notes) =
             (&broker.security.authorizer, AclResource::Topic(LETTER_NOTES_TOPIC));
@@ -94,10 +99,15 @@ impl FetchOperation<'_> {
         {
             return false;
         }
-        match run_in_place_if(true, || letter_notes::visible(broker, context, &found.records)) {
+        let view = found.remote.is_none().then_some(found.records.len());
+        accounting.mapped_bytes -=
+            ResponseAccounting::of_views(view.into_iter(), false).mapped_bytes;
+        let copy = || letter_notes::visible(broker, context, &found.records, *copied_bytes);
+        match run_in_place_if(true, copy) {
             Ok(records) => found.records = records,
             Err(code) => *found = PartitionReadResult::fault(self.downgraded(code)),
         }
+        *copied_bytes += found.records.len();
         true
     }
 

@@ -32,14 +32,14 @@ impl FetchOperation<'_> {
         let span = times.and_then(|times| self.span(times, session, &results));
         let local = results.iter().filter(|(_, found)| found.remote.is_none());
         let is_for_node = self.is_follower() && !self.access.is_impostor;
-        let accounting =
+        let mut accounting =
             ResponseAccounting::of_views(local.map(|(_, it)| it.records.len()), is_for_node);
         if session.id() != 0 {
             retain_changes(session, &mut results);
         }
         let mut response = FetchResponse { session_id: session.id(), ..Default::default() };
         let (metrics, mut files, mut has_errors) = (&self.broker.metrics, Vec::new(), false);
-        let mut results = results.into_iter();
+        let (mut results, mut copied_bytes) = (results.into_iter(), 0);
         while let Some((first, _)) = results.as_slice().first() {
             let topic = &session.slot(*first).topic;
             let rest = results.as_slice().iter();
@@ -49,7 +49,11 @@ impl FetchOperation<'_> {
                 let slot = session.slot(id);
                 if let Ok(partition) = &slot.partition {
                     let is_copy = partition.topic() == LETTER_NOTES_TOPIC
-                        && self.withhold_foreign_notes(&mut found);
+                        && self.withhold_foreign_notes(
+                            &mut found,
+                            &mut accounting,
+                            &mut copied_bytes,
+                        );
                     self.count_sent(metrics, partition, &found);
                     if found.records.len() >= MIN_FILE_VIEW_BYTES
                         && !is_copy

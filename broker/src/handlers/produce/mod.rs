@@ -634,7 +634,7 @@ impl<'a> ProduceAppender<'a> {
         let (broker, restriction) = (self.broker, &self.restriction);
         let append = |check: Option<ContentCheck<'_>>| match restriction {
             None => store(check),
-            Some(restriction) => restriction.append(broker, context, check, store),
+            Some(restriction) => restriction.append(broker, context, partition, check, store),
         };
         let is_costly = is_compressed(&records) && is_costly(partition, &records);
         let appended = match partition.schema_validation() {

@@ -14,7 +14,7 @@ use milena_protocol::record::validate::{
 };
 use milena_protocol::record::{Batch, record::Record};
 use milena_replication::peers::PeerPurpose;
-use milena_replication::replicas::partition::{AppendReceipt, ProduceError};
+use milena_replication::replicas::partition::{AppendReceipt, Partition, ProduceError};
 use milena_runtime::request::RequestContext;
 use milena_runtime::security::{AclOperation, AclResource};
 use milena_storage::ContentCheck;
@@ -24,6 +24,8 @@ use crate::request_steps::letter_notes;
 
 /// The most bytes of a record's length, attributes and timestamp.
 const MAX_RECORD_PREFIX_BYTES: usize = 16;
+const NOTES_ARE_FULL: &str = "The topic __milena_dead_letters has no space for this user's notes. \
+    Retry after its compaction, or have an administrator raise its segment.bytes.";
 
 /// Which batches a topic does not take from a client.
 #[derive(Clone, Debug)]
@@ -90,11 +92,17 @@ impl Restriction {
         &self,
         broker: &Broker,
         context: &RequestContext,
+        partition: &Partition,
         mut inner: Option<ContentCheck<'_>>,
         append: impl FnOnce(Option<ContentCheck<'_>>) -> Result<AppendReceipt, ProduceError>,
     ) -> Result<AppendReceipt, ProduceError> {
         append(Some(&mut |batch: &Batch<'_>, rules: &Rules, scratch: &mut Scratch| {
-            let (validated, rejection) = self.check(broker, context, batch, rules, scratch)?;
+            let (validated, mut rejection) = self.check(broker, context, batch, rules, scratch)?;
+            if matches!((self, &rejection), (Self::ForeignNotes, None))
+                && !letter_notes::admit(broker, context, partition, batch.total_bytes())
+            {
+                rejection = Some(violation(NOTES_ARE_FULL));
+            }
             match &mut inner {
                 Some(inner) if rejection.is_none() => inner(batch, rules, scratch),
                 _ => Ok((validated, rejection)),
@@ -143,14 +151,17 @@ impl Restriction {
     }
 
     fn rejection(&self) -> Invalid {
-        let message = match self {
+        violation(match self {
             Self::Full(message) | Self::Exceeded(message) => message,
             Self::ForeignNotes => {
                 "A note about dead letters needs Read on their topic and Write on the \
                  transactional id milena-dead-letters-TOPIC, and has at most 4 MiB."
             }
-        };
-        let code = ErrorCode::POLICY_VIOLATION;
-        Invalid { code, message: message.to_owned(), record_errors: Vec::new() }
+        })
     }
+}
+
+fn violation(message: &str) -> Invalid {
+    let code = ErrorCode::POLICY_VIOLATION;
+    Invalid { code, message: message.to_owned(), record_errors: Vec::new() }
 }

@@ -187,15 +187,7 @@ impl Client<'_> {
     /// Sends a frame and returns the response without its length prefix; `None` if the connection
     /// closes.
     pub fn send(&self, frame: Bytes) -> Option<Bytes> {
-        let request = dispatch::read_header(&self.peer, frame).unwrap();
-        let response = self.node.runtime.block_on(async {
-            match dispatch::start(&self.node.broker, request) {
-                Ok(StartedRequest::Done(response)) => response,
-                Ok(StartedRequest::Produce(later) | StartedRequest::Other(later)) => later.await,
-                Err(error) => ResponseAction::Close(error),
-            }
-        });
-        let mut response: Bytes = match response {
+        let mut response: Bytes = match self.dispatch(frame) {
             ResponseAction::SendWhole(frame, _) => frame.freeze(),
             ResponseAction::Send(chunks) | ResponseAction::SendFiles(chunks, ..) => {
                 chunks.concat().into()
@@ -204,6 +196,18 @@ impl Client<'_> {
         };
         response.advance(4);
         Some(response)
+    }
+
+    /// Returns what the connection would get to send.
+    pub fn dispatch(&self, frame: Bytes) -> ResponseAction {
+        let request = dispatch::read_header(&self.peer, frame).unwrap();
+        self.node.runtime.block_on(async {
+            match dispatch::start(&self.node.broker, request) {
+                Ok(StartedRequest::Done(response)) => response,
+                Ok(StartedRequest::Produce(later) | StartedRequest::Other(later)) => later.await,
+                Err(error) => ResponseAction::Close(error),
+            }
+        })
     }
 }
 

@@ -31,6 +31,8 @@ use crate::replicas::throttle::replication_quotas::ThrottledReplicaCache;
 pub(super) const KEEP_ON_DISK: LocalRetention = LocalRetention { bytes: -1, ms: -1 };
 
 const SCHEMAS_TOPIC: &str = "_schemas";
+/// The default segment size of the notes about dead letters, which holds their largest batch.
+const NOTES_SEGMENT_BYTES: u32 = 64 << 20;
 
 /// A topic's effective configuration.
 #[derive(Clone, Debug)]
@@ -177,6 +179,13 @@ fn resolve(
     {
         // Without its record, a transaction stays open forever and a group loses its offset.
         log.cleanup = LogCleanupPolicy { delete: false, compact: true };
+    }
+    if topic == LETTER_NOTES_TOPIC {
+        // Owners may fill only a few segments, so compaction must free even one of them.
+        log.min_cleanable_dirty_ratio = log.min_cleanable_dirty_ratio.min(0.1);
+        if !overrides.is_some_and(|it| it.contains_key(keys::SEGMENT_BYTES.name())) {
+            log.segment_bytes = log.segment_bytes.min(NOTES_SEGMENT_BYTES);
+        }
     }
     if topic == TRANSACTIONS_TOPIC {
         // Records and markers in other logs outlive a power cut, so what they rest on must too.

@@ -17,7 +17,7 @@ use milena_protocol::partition::{TopicIdPartition, TopicPartition};
 use milena_reports::health::SlowFollower;
 use milena_runtime::limits::state_budget::StateBudget;
 use milena_runtime::system::trusted_clock::TrustedClock;
-use milena_storage::{LogDirectory, RecordValidation, StorageError};
+use milena_storage::{LogConfig, LogDirectory, RecordValidation, StorageError};
 use parking_lot::{Mutex, RwLock};
 use tokio::sync::Notify;
 
@@ -175,6 +175,11 @@ impl ReplicaManager {
         for directory in self.directories() {
             directory.set_producer_budget(memory.clone());
         }
+    }
+
+    /// The configuration that a topic's logs have on this broker, or would have.
+    pub fn log_config(&self, image: &MetadataImage, topic: &str) -> LogConfig {
+        self.configs.topic(image, topic).log
     }
 
     pub fn directories(&self) -> &[Arc<LogDirectory>] {
