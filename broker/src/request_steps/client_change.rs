@@ -1,6 +1,7 @@
 //! Changes requested by clients. All of them pass through here, so that each is audited, and
 //! none makes the metadata outgrow the memory of a node.
 
+use std::fmt::Display;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -42,7 +43,7 @@ pub async fn decide<A: Send + 'static>(
     let client = context.clone();
     let decided = decide_with(broker, context, move |it| {
         let ControllerDecision { records, response } = decide(it.controller, it.now.wall);
-        match admit(&budget, &client, it.controller, &records) {
+        match admit(&budget, &Origin::of(&client), it.controller, &records) {
             Ok(()) => ControllerDecision { records, response: Ok(response) },
             Err(error) => ControllerDecision { records: Vec::new(), response: Err(error) },
         }
@@ -50,9 +51,10 @@ pub async fn decide<A: Send + 'static>(
     decided.await.map_err(|code| ControllerError::new(code, ""))?
 }
 
-fn admit(
+/// Counts the growth of the metadata for `origin`, if every node has the memory for it.
+pub(super) fn admit(
     budget: &StateBudget,
-    context: &RequestContext,
+    origin: &dyn Display,
     controller: &Controller,
     records: &[MetadataRecord],
 ) -> Result<(), ControllerError> {
@@ -62,7 +64,7 @@ fn admit(
     // An operator who has created topics must still be able to stop another client.
     let has_partitions = records.iter().any(|it| matches!(it, MetadataRecord::Partition(_)));
     let what = if has_partitions { "topics" } else { "settings, ACLs, users or tokens" };
-    let (origin, node) = (format!("{} ({what})", Origin::of(context)), growth.node);
+    let (origin, node) = (format!("{origin} ({what})"), growth.node);
     budget.admit_at(growth.level, &origin, growth.bytes).map_err(|refusal| {
         let message = format!("Node {node} cannot hold this change. {refusal}");
         // The health check of a broker cannot name the origin, which only the controller knows.

@@ -22,7 +22,7 @@ use milena_runtime::system::entropy::new_uuid;
 
 use crate::broker::Broker;
 use crate::request_steps::forward::try_forward;
-use crate::request_steps::{client_change, groups, resolve};
+use crate::request_steps::{client_change, groups, resolve, sign_out};
 use crate::services::backup::restore_topic;
 use crate::services::{balancer, ca, mirror};
 
@@ -109,8 +109,8 @@ async fn run(
             response.records = client_change::decide(broker, context, rotate).await??.0;
             None
         }
-        Command::SignOut(sign_out) => {
-            broker.controllers.local.call(move |it, _| it.sign_out(&sign_out)).await??;
+        Command::SignOut(request) => {
+            sign_out::decide(broker, request).await?;
             None
         }
         Command::StoreEndpoints(endpoints) => {

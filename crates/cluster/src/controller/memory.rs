@@ -15,6 +15,7 @@ use super::schema_validation::REGISTRY_TOPIC;
 use crate::client_state::{StateLevel, kind_limit_bytes};
 use crate::configs::{ConfigResolver, StaticValues, broker_keys};
 use crate::metadata::image::{BrokerImage, ConfigResource, INTERNAL_TOPICS, LETTER_NOTES_TOPIC};
+use crate::metadata::private::SCRAM;
 
 /// No feature: its highest level is the MiB that a broker has for client state.
 const CLIENT_STATE_MIB: &str = "milena.client.state.mib";
@@ -70,7 +71,9 @@ impl Controller {
     /// own topics.
     fn always_passes(&self, records: &[MetadataRecord]) -> bool {
         let is_remedy = |record: &MetadataRecord| match record {
-            MetadataRecord::Config(change) => change.resource_type == ConfigResource::BROKER,
+            MetadataRecord::Config(change) => {
+                change.resource_type == ConfigResource::BROKER && !SCRAM.owns(change)
+            }
             other => matches!(other, MetadataRecord::RemoveTopic(_)),
         };
         let created = records.iter().filter_map(|record| match record {

@@ -49,6 +49,13 @@ mod tests {
     }
 
     #[test]
+    fn a_sign_out_needs_memory_for_metadata() {
+        let controller = Controller::bootstrapped();
+        let records = controller.sign_out(&of("alice", 1)).records;
+        assert!(controller.tightest_growth(&records, 0).is_some());
+    }
+
+    #[test]
     fn the_sign_outs_of_one_user_do_not_block_those_of_others() {
         let mut controller = Controller::bootstrapped();
         let records = (1..=MAX_SIGN_OUTS_OF_USER).map(|token| of("alice", token).record());

@@ -67,4 +67,6 @@ fn a_copy_of_the_cookie_is_rejected_by_all_nodes() {
         assert!(!follower.accepts(token));
     }
     until("another session works", || nodes.iter().all(|it| status(it, &kept) == 200));
+    controller.process.run("cluster config set milena.client.state.max.bytes=1000");
+    assert_eq!(nodes.map(|it| send(it, &kept, ("POST", "/console/logout"))), [503; 2]);
 }
