@@ -11,8 +11,9 @@ use milena_protocol::api::offset_commit::{
     OffsetCommitRequest, OffsetCommitRequestTopic, OffsetCommitResponse,
     OffsetCommitResponsePartition, OffsetCommitResponseTopic,
 };
+use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
-use milena_protocol::ids::LeaderEpoch;
+use milena_protocol::ids::{LeaderEpoch, Uuid};
 use milena_protocol::partition::TopicIdPartition;
 use milena_reports::format::counts::counted;
 use milena_runtime::request::RequestContext;
@@ -53,13 +54,23 @@ pub fn notify(
     for topic in &response.topics {
         let count = topic.partitions.iter().filter(|it| it.error_code.is_none()).count();
         if count > 0 {
-            let (topic, partitions) = (&topic.name, counted(count, "partition"));
+            let name = topic_name(broker, &topic.name, topic.topic_id);
+            let topic = name.unwrap_or_else(|| topic.topic_id.to_string().into());
+            let partitions = counted(count, "partition");
             broker.audit_group(
                 context,
                 group,
                 &format!("offsets of {topic} reset in {partitions}"),
             );
         }
+    }
+}
+
+/// The name of a topic that a message has by name or by id. `None` if this node lacks the id.
+pub fn topic_name(broker: &Broker, name: &Text, id: Uuid) -> Option<Text> {
+    match id {
+        Uuid::ZERO => Some(name.clone()),
+        _ => broker.metadata.image().topic_by_id(id).map(|topic| topic.name().clone()),
     }
 }
 

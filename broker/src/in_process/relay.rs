@@ -421,10 +421,11 @@ impl Rule for ListTransactionsRequest {
 
 impl Rule for OffsetCommitRequest {
     fn is_authorized(&self, caller: &Caller<'_>) -> bool {
-        // A topic that is given by id has no name here that could be authorized.
-        let mut topics = self.topics.iter();
         caller.may(Read, Group(&self.group_id))
-            && topics.all(|it| it.topic_id == Uuid::ZERO && caller.may(Read, Topic(&it.name)))
+            && self.topics.iter().all(|topic| {
+                let name = offset_commit::topic_name(caller.broker, &topic.name, topic.topic_id);
+                name.is_some_and(|name| caller.may(Read, Topic(&name)))
+            })
     }
 
     fn complete(&self, caller: &Caller<'_>, response: &mut Self::Response) {
@@ -437,7 +438,9 @@ impl Rule for OffsetCommitRequest {
 
     fn audit_unconfirmed(&self, caller: &Caller<'_>) {
         for topic in &self.topics {
-            let change = format!("offsets of {} possibly reset", topic.name);
+            let name = offset_commit::topic_name(caller.broker, &topic.name, topic.topic_id);
+            let name = name.unwrap_or_else(|| topic.topic_id.to_string().into());
+            let change = format!("offsets of {name} possibly reset");
             caller.audit_group(&self.group_id, &change);
         }
     }

@@ -5,12 +5,13 @@ use std::collections::BTreeMap;
 use milena_protocol::api::offset_delete::{
     OffsetDeleteRequest, OffsetDeleteRequestPartition, OffsetDeleteRequestTopic,
 };
-use milena_protocol::ids::{Offset, PartitionIndex};
+use milena_protocol::ids::{Offset, PartitionIndex, Uuid};
 
 use super::ask::Admin;
 use super::described_group::TopicPartition;
 use crate::error::{ClientError, Refused};
 use crate::group::{CommittedOffset, Offsets, commit_request, send_commit, try_fetch};
+use crate::metadata::Topic;
 
 impl Admin {
     /// Returns the group's committed offset in each partition.
@@ -52,6 +53,36 @@ impl Admin {
                 let place = (topic.name.to_string(), reply.partition_index);
                 (place, Refused::check(reply.error_code, None))
             })
+        });
+        Ok(each.collect())
+    }
+
+    /// As [`Admin::set_group_offsets`], in one described topic. If it has been recreated since, a
+    /// coordinator with version 10 of OffsetCommit rejects its partitions with UNKNOWN_TOPIC_ID.
+    ///
+    /// # Errors
+    /// As [`Admin::set_group_offsets`].
+    pub async fn reset_group_offsets(
+        &self,
+        group: &str,
+        topic: &Topic,
+        offsets: &BTreeMap<PartitionIndex, Offset>,
+    ) -> Result<Vec<(TopicPartition, Result<(), Refused>)>, ClientError> {
+        let (_, connection) = self.client.coordinator(group).await?;
+        let offsets: Offsets = offsets
+            .iter()
+            .map(|(index, offset)| ((topic.name.clone(), *index), CommittedOffset::at(*offset)))
+            .collect();
+        let mut request = commit_request(group, &offsets);
+        request.is_reset = true;
+        request.topics.iter_mut().for_each(|it| it.topic_id = topic.id);
+        let response = match topic.id {
+            Uuid::ZERO => send_commit(&connection, &request).await?,
+            _ => connection.ask(&request).await?,
+        };
+        let each = response.topics.iter().flat_map(|it| &it.partitions).map(|reply| {
+            let partition = (topic.name.to_string(), reply.partition_index);
+            (partition, Refused::check(reply.error_code, None))
         });
         Ok(each.collect())
     }

@@ -275,6 +275,9 @@ async fn a_recreated_topic_is_not_taken_for_the_old_one() {
     create(&["first", "second"]).await;
     let trimmed = admin.delete_records_at_leaders(&old, &[(P0, None)].into()).await;
     assert_eq!(trimmed[&P0].clone().unwrap_err().code(), Some(ErrorCode::INCONSISTENT_TOPIC_ID));
+    admin.client().coordinator("g").await.unwrap();
+    let reset = admin.reset_group_offsets("g", &old, &[(P0, Offset(1))].into()).await.unwrap();
+    assert_eq!(reset[0].1.clone().unwrap_err().code, ErrorCode::UNKNOWN_TOPIC_ID);
     let (name, deleted) = admin.delete_topics_by_id(&[("t", old.id)]).await.unwrap().remove(0);
     assert_eq!((name.as_str(), deleted.unwrap_err().code), ("t", ErrorCode::UNKNOWN_TOPIC_ID));
     let records = consumers[0].poll(TIMEOUT).await.unwrap();

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use milena_client::admin::{Admin, DescribedGroup, TopicPartition};
+use milena_client::admin::{Admin, DescribedGroup};
 use milena_client::{ClientError, Refused};
 use milena_cluster::finished_ranges::FinishedRanges;
 use milena_protocol::api::describe_share_group_offsets::{
@@ -255,12 +255,10 @@ impl ResetPlan {
     /// respond or rejects a partition.
     pub async fn apply(&self, admin: &Admin) -> Result<(), ClientError> {
         self.check_inactive()?;
-        let offsets: BTreeMap<TopicPartition, Offset> =
-            self.resets.iter().map(|it| ((self.topic.clone(), it.partition), it.next)).collect();
         let deadline = Instant::now() + admin.client().options().patience;
         loop {
             let sent_at = Instant::now();
-            let Err(error) = self.commit(admin, &offsets).await else { return Ok(()) };
+            let Err(error) = self.commit(admin).await else { return Ok(()) };
             // A member has joined since the plan was made.
             if let Some(ErrorCode::UNKNOWN_MEMBER_ID | ErrorCode::NON_EMPTY_GROUP) = error.code() {
                 return Err(self.not_empty());
@@ -273,18 +271,18 @@ impl ResetPlan {
         }
     }
 
-    async fn commit(
-        &self,
-        admin: &Admin,
-        offsets: &BTreeMap<TopicPartition, Offset>,
-    ) -> Result<(), ClientError> {
+    async fn commit(&self, admin: &Admin) -> Result<(), ClientError> {
         let group = &self.group;
-        // The commit names the topic, so the wait for a coordinator must precede the check.
+        // Not every request has the topic's id, so the wait for a coordinator precedes the check.
         admin.client().coordinator(group).await?;
-        describe_again(admin, &self.topic, self.topic_id).await?;
+        let topic = describe_again(admin, &self.topic, self.topic_id).await?;
+        let offsets = self.resets.iter().map(|it| (it.partition, it.next));
         let results = match self.is_share {
-            true => admin.set_share_group_offsets(group, offsets).await?,
-            false => admin.set_group_offsets(group, offsets).await?,
+            true => {
+                let named = offsets.map(|(index, next)| ((self.topic.clone(), index), next));
+                admin.set_share_group_offsets(group, &named.collect()).await?
+            }
+            false => admin.reset_group_offsets(group, &topic, &offsets.collect()).await?,
         };
         let committed = results.iter().filter(|(_, result)| result.is_ok()).count();
         for ((topic, index), result) in results {
