@@ -96,7 +96,7 @@ pub use group_commit::{GroupCommit, LogSyncs, NotSynced, SyncJob, SyncListener};
 pub use index::AbortedTransaction;
 pub use index::leader_epochs::EpochEntry;
 pub use index::producers::{ActiveProducer, PRODUCER_ENTRY_BYTES, ProducerBatch};
-pub use log::admission::{AdmittedBatch, AppendOrigin, ContentCheck, single_batch};
+pub use log::admission::{AdmittedBatch, AppendOrigin, ContentCheck, check_batch, single_batch};
 pub use log::copy_source::CopySource;
 pub use log::cut::{LogCut, OpenOutcomes, ProducerSnapshot};
 pub use log::damage::LogDamage;

@@ -211,6 +211,20 @@ pub(crate) fn admit<'a>(
     Ok(AdmittedBatch { batch, form, expected_offset, rejection })
 }
 
+/// Checks a client's batch as a log with this configuration does, without a log.
+///
+/// # Errors
+/// Those of an append that do not depend on what the log holds.
+pub fn check_batch(
+    batch: Batch<'_>,
+    config: &LogConfig,
+    now: Timestamp,
+    check: ContentCheck<'_>,
+) -> Result<(), AppendError> {
+    let admitted = admit(batch, config, AppendOrigin::Client, now, Some(check))?;
+    admitted.rejection.map_or(Ok(()), |invalid| Err((*invalid).into()))
+}
+
 /// Checks the delivery times of a validated batch, and returns the offset that it expects.
 #[inline(never)]
 fn read_instructions(

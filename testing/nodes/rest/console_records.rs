@@ -168,9 +168,10 @@ fn a_copy_that_the_target_would_reject_has_no_preview() {
     send(&rest.process, "orders --delay 12h", &"x".repeat(200));
     let validated = "milena.value.schema.validation=id -c milena.schedule.max.ms=1d";
     for (target, setting, reason) in [
-        ("compacted", "cleanup.policy=compact", "offset 1 of partition 0: it has no key"),
+        ("segment", "internal.segment.bytes=200", "offset 1 of partition 0: the batch has"),
+        ("compacted", "cleanup.policy=compact", "offset 1 of partition 0: Compacted topic"),
         ("plain", "cleanup.policy=delete", "does not allow delivery times"),
-        ("small", "max.message.bytes=200", "offset 1 of partition 0: it exceeds"),
+        ("small", "max.message.bytes=200", "offset 1 of partition 0: the batch has"),
         ("conditional", "milena.conditional.append=required", "only conditional appends"),
         ("checked", validated, "offset 0 of partition 0: its value has no schema id"),
     ] {

@@ -181,11 +181,11 @@ async fn check_accepted(
 ) -> Result<(), Failure> {
     let request = context.context::<ProduceRequest>();
     let dry_run = ProduceDryRun::new(&context.broker, &request, target).await;
-    let mut dry_run = dry_run.map_err(Failure::bad_request)?;
+    let dry_run = dry_run.map_err(Failure::bad_request)?;
     for ((partition, offset), draft) in &matches.records {
         let content = content_of(context, draft);
         let (now, bytes) = (content.timestamp, batch_of(&[content])?);
-        dry_run.check(&bytes, draft.key.is_some(), now).map_err(|reason| {
+        dry_run.check(&bytes, now).map_err(|reason| {
             Failure::bad_request(format!(
                 "this topic would reject offset {offset} of partition {partition}: {}. Narrow the \
                  search, or choose another topic",
