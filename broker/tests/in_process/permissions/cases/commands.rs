@@ -10,8 +10,10 @@ use milena_cluster::purge::{PurgeGoal, PurgeRequest};
 use milena_cluster::sign_out::SignOut;
 use milena_cluster::teams::TeamChanges;
 use milena_cluster::tier::RestoreRequest;
+use milena_protocol::acl::{AclPatternType, AclPermission};
 use milena_reports::command::{
-    AlterJobs, CaCommand, CheckCertificate, Command, JobAction, RestoreTopic, SkipDamaged,
+    AclFields, AlterJobs, CaCommand, CheckCertificate, Command, JobAction, RestoreTopic,
+    SkipDamaged, ValidateAcls,
 };
 
 use super::{CLUSTER, Case, GROUP, TOPIC};
@@ -20,6 +22,9 @@ use super::{CLUSTER, Case, GROUP, TOPIC};
 pub fn cases() -> Vec<Case> {
     let case = |command: fn(String) -> Command| {
         Case::new(0, move |names| command(names.name.to_string()).to_request())
+    };
+    let dry_run = |command: fn(String) -> Command| {
+        Case::new(0, move |it| Command::Validate(command(it.name.to_string()).into()).to_request())
     };
     let skip =
         |topic| Command::SkipDamaged(SkipDamaged { broker: 1, topic, partition: 0, offsets: 0..1 });
@@ -46,6 +51,19 @@ pub fn cases() -> Vec<Case> {
     // No topic has partitions without an id, so the controller rejects it.
     let purge_topic = |topic| {
         Command::Purge(PurgeRequest { topic, topic_id: None, goals: vec![PurgeGoal::default()] })
+    };
+    let restore = |name| Command::RestoreTopic(RestoreTopic { name, id: String::new() });
+    let validate_acl = |resource_name| {
+        let acl = AclFields {
+            resource_type: Topic.code(),
+            resource_name,
+            pattern_type: AclPatternType::Literal.code(),
+            principal: "User:new".to_owned(),
+            host: "*".to_owned(),
+            operation: Read.code(),
+            permission_type: AclPermission::Allow.code(),
+        };
+        Command::ValidateAcls(ValidateAcls { acls: vec![acl], is_deletion: false })
     };
     vec![
         case(purge_topic)
@@ -120,9 +138,27 @@ pub fn cases() -> Vec<Case> {
             "error_code",
             CLUSTER,
         ),
-        case(|name| Command::RestoreTopic(RestoreTopic { name, id: String::new() }))
+        case(restore)
             .when("to restore a topic")
             .needs(&[(Create, Cluster), (Create, Topic)], "error_code", TOPIC)
             .needs(&[(Alter, Cluster)], "error_code", TOPIC),
+        dry_run(restore)
+            .when("for the dry run of a restore")
+            .needs(&[(Create, Cluster), (Create, Topic)], "error_code", TOPIC)
+            .needs(&[(Alter, Cluster)], "error_code", TOPIC),
+        dry_run(purge_topic)
+            .when("for the dry run of a purge")
+            .needs(&[(Delete, Topic)], "error_code", TOPIC)
+            .needs(&[(Alter, Cluster)], "error_code", CLUSTER),
+        dry_run(skip).when("for the dry run of skipping damaged records").needs(
+            &[(Delete, Topic)],
+            "error_code",
+            TOPIC,
+        ),
+        case(validate_acl).when("for the dry run of a change of ACLs").needs(
+            &[(Alter, Cluster)],
+            "error_code",
+            CLUSTER,
+        ),
     ]
 }
