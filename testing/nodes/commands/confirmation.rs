@@ -8,25 +8,25 @@ use milena_harness::command::CommandLine;
 use milena_harness::process::shell::Shell;
 use rustix::pty::{OpenptFlags, grantpt, openpt, ptsname, unlockpt};
 
-/// Runs a command on a pseudo-terminal. Returns whether it succeeded, and what the terminal shows.
+/// Runs a command on a pseudo-terminal, and types the response to its question, if it has one.
+/// Returns whether it succeeded, and what the terminal shows.
 pub fn on_terminal(shell: &Shell, line: &str, typed: &str) -> (bool, String) {
-    converse(shell.command(line), |screen, _| screen.write_all(typed.as_bytes()).unwrap())
+    converse(shell.command(line), || typed)
 }
 
 /// As [`on_terminal`], but makes a change while the question is open, and then agrees.
 pub fn agree_after(command: Command, change: impl FnOnce()) -> (bool, String) {
-    converse(command, |screen, shown| {
-        while !shown.ends_with(b"[y/N] ") {
-            let mut byte = [0];
-            assert!(screen.read_exact(&mut byte).is_ok(), "{}", String::from_utf8_lossy(shown));
-            shown.extend(byte);
-        }
+    let mut was_asked = false;
+    let (succeeded, shown) = converse(command, || {
         change();
-        screen.write_all(b"y\n").unwrap();
-    })
+        was_asked = true;
+        "y\n"
+    });
+    assert!(was_asked, "{shown}");
+    (succeeded, shown)
 }
 
-fn converse(mut command: Command, user: impl FnOnce(&mut File, &mut Vec<u8>)) -> (bool, String) {
+fn converse<'a>(mut command: Command, respond: impl FnOnce() -> &'a str) -> (bool, String) {
     let screen = openpt(OpenptFlags::RDWR | OpenptFlags::NOCTTY | OpenptFlags::CLOEXEC).unwrap();
     grantpt(&screen).unwrap();
     unlockpt(&screen).unwrap();
@@ -37,8 +37,16 @@ fn converse(mut command: Command, user: impl FnOnce(&mut File, &mut Vec<u8>)) ->
     // It holds the terminal open.
     drop(command);
     let (mut screen, mut shown) = (File::from(screen), Vec::new());
-    user(&mut screen, &mut shown);
     // Linux reports the end of a terminal's output as an error.
+    let mut byte = [0];
+    while screen.read_exact(&mut byte).is_ok() {
+        shown.extend(byte);
+        // Typed any earlier, the echo could appear before the question or within it.
+        if shown.ends_with(b"[y/N] ") {
+            screen.write_all(respond().as_bytes()).unwrap();
+            break;
+        }
+    }
     let _ = screen.read_to_end(&mut shown);
     (child.wait().unwrap().success(), String::from_utf8(shown).unwrap())
 }
@@ -73,7 +81,7 @@ fn destructive_commands_stop_unless_the_user_agrees() {
         prune.as_str(),
     ] {
         let (succeeded, shown) = on_terminal(&shell, line, "\n");
-        let expected = format!("on {}? [y/N] milena: nothing was changed", shell.node.address);
+        let expected = format!("on {}? [y/N] \r\nmilena: nothing was changed", shell.node.address);
         assert!(!succeeded && shown.contains(&expected), "{line}: {shown}");
     }
     assert_eq!(shell.run("topic delete t"), "t deleted\n", "without a terminal");
