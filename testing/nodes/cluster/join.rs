@@ -212,10 +212,8 @@ fn a_removed_broker_stays_out_until_it_is_let_in() {
     };
     let settings = ["process.roles=broker", "broker.heartbeat.interval.ms=200"];
     let start = || Process::launch(command(), directory.path(), &settings);
-    let reported = || {
-        let said = std::fs::read_to_string(said.path()).unwrap();
-        said.lines().filter(|line| line.contains("was removed from its cluster")).count()
-    };
+    let log = || std::fs::read_to_string(said.path()).unwrap();
+    let reported = || log().matches("was removed from its cluster").count();
     let unregister = || {
         let request = UnregisterBrokerRequest { broker_id: NodeId(2) };
         assert_eq!(cluster.connect().ask(&request, 0).error_code, ErrorCode::NONE);
@@ -228,7 +226,7 @@ fn a_removed_broker_stays_out_until_it_is_let_in() {
     cluster.until_live(&[1]);
     unregister();
     broker.resume();
-    assert!(broker.until_exit().success(), "the exit code keeps a supervisor from restarting it");
+    assert!(broker.until_exit().success(), "a supervisor would restart it: {}", log());
     assert_eq!((reported(), note.exists()), (1, true));
     let mut again = Process::attempt(command(), directory.path(), &settings);
     until("the message is logged again", || reported() == 2);
