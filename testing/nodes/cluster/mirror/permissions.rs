@@ -115,15 +115,15 @@ fn a_promotion_waits_while_copied_permissions_cannot_be_compared() {
     let old = start(1, &[AUTHORIZER, "allow.everyone.if.no.acl.found=true"]);
     let new = start(1, &[AUTHORIZER, ANONYMOUS_ADMIN]);
     old.create("t", 1, 1, &[]);
-    run_all(&old, &["acl add ANONYMOUS all --cluster", "acl add alice read --group g"]);
-    follow(&new, "create", &old, "--acls");
+    run_all(&old, &["acl add ANONYMOUS all --cluster", "quota set producer_byte_rate=9 --user a"]);
+    follow(&new, "create", &old, "--quotas");
     old.run("acl add ANONYMOUS describe --cluster --deny");
     let _promotion = new.spawn(&format!("mirror promote {NAME}"));
     Link::at(new.address()).until_coordinator("the wait", |it| {
-        it.promotion_wait.as_ref().is_some_and(|wait| wait.contains("--acls=false"))
+        it.promotion_wait.as_ref().is_some_and(|wait| wait.contains("--quotas=false"))
     });
-    new.run(&format!("mirror alter {NAME} --acls=false"));
-    new.assert_fails(&format!("mirror alter {NAME} --quotas"), &["denies DESCRIBE"]);
+    new.run(&format!("mirror alter {NAME} --quotas=false"));
+    new.assert_fails(&format!("mirror alter {NAME} --acls"), &["denies DESCRIBE"]);
     promote(&new, "");
 }
 

@@ -25,6 +25,7 @@ use super::share_settings;
 
 const CHANGED_TOGETHER: usize = 1000;
 const MAX_DIFFERENCES: usize = 200;
+const REMEDY: &str = "; allow DESCRIBE on that cluster, and DESCRIBE_CONFIGS for quotas";
 
 /// Makes the entries that the source owns equal to its own, and lists what still differs.
 pub(super) async fn copy(
@@ -140,14 +141,14 @@ fn topics_of(groups: impl IntoIterator<Item = (String, ListedGroup)>) -> GroupTo
 
 fn source_failure(error: ClientError) -> String {
     let is_denied = error.code() == Some(ErrorCode::CLUSTER_AUTHORIZATION_FAILED);
-    let remedy = "; allow DESCRIBE on that cluster, and DESCRIBE_CONFIGS for quotas";
-    sentence(format_args!("at the source, {error}{}", if is_denied { remedy } else { "" }))
+    sentence(format_args!("at the source, {error}{}", if is_denied { REMEDY } else { "" }))
 }
 
-/// Reads a report of a Milena source. It is empty for a user who may not read its ACLs either.
+/// Reads a report of a Milena source. Without it, an opposite link could own the entries unseen.
 async fn read_report(source: &Admin, name: &str) -> Result<NodeMirrors, String> {
     let connection = source.client().any().await.map_err(sentence)?;
-    Ok(source::read_report(&connection, name).await?.unwrap_or_default())
+    let report = source::read_report(&connection, name).await?;
+    report.ok_or_else(|| sentence(format_args!("the source hides its links{REMEDY}")))
 }
 
 async fn apply(round: Round<'_>, steps: Vec<AccessStep>) -> Result<(), String> {
