@@ -6,7 +6,7 @@
 
 use std::sync::Arc;
 
-use milena_cluster::request_limits::check_partitions;
+use milena_cluster::request_limits::{MAX_FINISHED_BYTES, check_partitions};
 use milena_coordinators::group::GroupRequest;
 use milena_protocol::api::alter_share_group_offsets::{
     AlterShareGroupOffsetsRequest, AlterShareGroupOffsetsRequestTopic,
@@ -17,7 +17,7 @@ use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{PartitionIndex, Uuid};
 use milena_runtime::request::RequestContext;
-use milena_runtime::security::AclOperation;
+use milena_runtime::security::{AclOperation, AclResource};
 use milena_runtime::telemetry::names::TruncatedList;
 
 use crate::broker::Broker;
@@ -76,12 +76,15 @@ async fn alter(
         return rejected(code);
     }
     let sizes = request.topics.iter().map(|it| (it.topic_name.len(), it.partitions.len()));
-    if let Err(message) = check_partitions(&group, sizes) {
+    if let Err(message) = check_partitions(&group, sizes).and(check_finished_size(&request)) {
         let error_message = Some(message.into());
         return AlterShareGroupOffsetsResponse {
             error_message,
             ..rejected(ErrorCode::INVALID_REQUEST)
         };
+    }
+    if !may_set_finished(broker, context, &request) {
+        return rejected(ErrorCode::CLUSTER_AUTHORIZATION_FAILED);
     }
     let may_read = |topic: &AlterShareGroupOffsetsRequestTopic| {
         resolve::check(broker, context, AclOperation::Read, &topic.topic_name).is_ok()
@@ -101,6 +104,33 @@ async fn alter(
         response.responses.extend(denied.into_iter().map(denied_topic));
     }
     response
+}
+
+fn finished_bytes(topic: &AlterShareGroupOffsetsRequestTopic) -> usize {
+    topic.partitions.iter().map(|it| it.finished_ranges.len()).sum()
+}
+
+fn check_finished_size(request: &AlterShareGroupOffsetsRequest) -> Result<(), String> {
+    match request.topics.iter().map(finished_bytes).sum::<usize>() {
+        ..=MAX_FINISHED_BYTES => Ok(()),
+        bytes => Err(format!(
+            "The ranges of finished jobs have {bytes} bytes, and the limit is {MAX_FINISHED_BYTES}."
+        )),
+    }
+}
+
+/// Finished ranges take memory in the coordinators, so they need the permission of a restore.
+fn may_set_finished(
+    broker: &Broker,
+    context: &RequestContext,
+    request: &AlterShareGroupOffsetsRequest,
+) -> bool {
+    let may_undo = |topic: &AlterShareGroupOffsetsRequestTopic| {
+        let ownership = broker.security.authorizer.ownership(&context.peer.requester);
+        ownership.may_undo(&broker.metadata.image(), &topic.topic_name)
+    };
+    request.topics.iter().filter(|it| finished_bytes(it) > 0).all(may_undo)
+        || broker.allows(context, AclOperation::Alter, AclResource::Cluster)
 }
 
 fn denied_topic(topic: AlterShareGroupOffsetsRequestTopic) -> AlterShareGroupOffsetsResponseTopic {

@@ -24,8 +24,9 @@ use crate::table::{Table, printable};
 
 const FENCE_ARGUMENT: &str = "--fence-old-cluster";
 /// What no bucket has.
-const NEVER_RESTORED: [&str; 12] = [
+const NEVER_RESTORED: [&str; 13] = [
     "records that were not uploaded",
+    "that jobs were finished or copied after the groups' saved offsets (they run again)",
     "the delivery counts of share groups",
     "transactions that were open at the last upload",
     "the state of transactional ids",

@@ -113,6 +113,9 @@ pub fn run(arguments: &Restore, out: &mut impl Write) -> CliResult {
                 "a dry run needs the bucket, Alter on the cluster and Describe on the topic";
             return Err(CliError::Cannot(needs.to_owned()));
         }
+        for warning in plan.warnings() {
+            print_stderr(format_args!("warning: {warning}"));
+        }
         let partitions = plan.preview.as_ref().map(|preview| preview.partitions.len());
         let mut topic = RestoredTopic { id: None, partitions };
         if arguments.dry_run {
@@ -202,6 +205,7 @@ fn to_json(plan: &RestorePlan, topic: &RestoredTopic, is_dry_run: bool) -> Value
         "source_id": preview.map(|it| &it.source_id),
         "offsets": preview.map(|it| &it.partitions),
         "groups": Vec::from_iter(groups),
+        "warnings": plan.warnings(),
     })
 }
 
@@ -221,10 +225,6 @@ fn write_text(
     if !plan.groups.is_empty() {
         let mut table = Table::new(&["GROUP", "OFFSETS", ">LAG"]);
         for (group, outcome) in &plan.groups {
-            let offsets = preview.groups.get(group).into_iter().flat_map(|it| &it.offsets);
-            let lag = |(index, offset): (&i32, &i64)| {
-                preview.partitions.get(*index as usize).map_or(0, |it| it.end_offset - offset)
-            };
             let state = match outcome {
                 GroupOutcome::Planned => "would be set",
                 GroupOutcome::Restored => "set",
@@ -232,16 +232,10 @@ fn write_text(
                 GroupOutcome::Running => "not set: it has members",
                 GroupOutcome::Failed(_) => "not set",
             };
-            table.row([group.clone(), state.to_owned(), format_count(offsets.map(lag).sum())]);
+            table.row([group.clone(), state.to_owned(), format_count(preview.lag(group))]);
         }
         writeln!(out)?;
         table.write("", out)?;
-        if plan.groups.keys().any(|group| preview.groups.get(group).is_some_and(|it| it.is_share)) {
-            writeln!(
-                out,
-                "a share group receives all jobs of its LAG, also those it had finished"
-            )?;
-        }
     }
     Ok(())
 }

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use bytes::Bytes;
 use milena_protocol::api::alter_share_group_offsets::{
     AlterShareGroupOffsetsRequest, AlterShareGroupOffsetsRequestPartition,
     AlterShareGroupOffsetsRequestTopic,
@@ -137,21 +138,35 @@ impl Admin {
         group: &str,
         offsets: &BTreeMap<TopicPartition, Offset>,
     ) -> Result<Vec<(TopicPartition, Result<(), Refused>)>, ClientError> {
-        self.retry_on_coordinator(|| self.try_set_share_group_offsets(group, offsets)).await
+        self.set_share_group_progress(group, offsets, &BTreeMap::new()).await
+    }
+
+    /// Also sets the packed ranges that are `finished` beyond the offsets, for a restored topic.
+    #[doc(hidden)]
+    pub async fn set_share_group_progress(
+        &self,
+        group: &str,
+        offsets: &BTreeMap<TopicPartition, Offset>,
+        finished: &BTreeMap<TopicPartition, Bytes>,
+    ) -> Result<Vec<(TopicPartition, Result<(), Refused>)>, ClientError> {
+        let attempt = || self.try_set_share_group_offsets(group, offsets, finished);
+        self.retry_on_coordinator(attempt).await
     }
 
     async fn try_set_share_group_offsets(
         &self,
         group: &str,
         offsets: &BTreeMap<TopicPartition, Offset>,
+        finished: &BTreeMap<TopicPartition, Bytes>,
     ) -> Result<Vec<(TopicPartition, Result<(), Refused>)>, ClientError> {
         let (_, connection) = self.client.coordinator(group).await?;
         let mut topics: BTreeMap<&str, Vec<AlterShareGroupOffsetsRequestPartition>> =
             BTreeMap::new();
-        for ((topic, partition_index), offset) in offsets {
+        for (key @ (topic, partition_index), offset) in offsets {
             topics.entry(topic).or_default().push(AlterShareGroupOffsetsRequestPartition {
                 partition_index: *partition_index,
                 start_offset: *offset,
+                finished_ranges: finished.get(key).cloned().unwrap_or_default(),
             });
         }
         let named = topics.into_iter().map(|(name, partitions)| {

@@ -176,6 +176,20 @@ impl RestorePlan {
         )))
     }
 
+    /// Says which jobs can run again, because nothing has recorded that they were finished.
+    pub fn warnings(&self) -> Vec<String> {
+        let mut warnings = Vec::new();
+        let Some(preview) = &self.preview else { return warnings };
+        if self.groups.keys().any(|group| self.saved(group).is_some_and(|it| it.is_share)) {
+            warnings.push(format!(
+                "share groups continue from their saved progress in {}, so a job runs again if it \
+                 was finished after that, or in another topic",
+                preview.source_name
+            ));
+        }
+        warnings
+    }
+
     fn saved(&self, group: &str) -> Option<&RestoredGroup> {
         self.preview.as_ref()?.groups.get(group)
     }
@@ -302,6 +316,8 @@ impl RestorePlan {
         if plan.resets.is_empty() {
             return Ok(GroupOutcome::Kept);
         }
+        let finished = |index: &i32| (PartitionIndex(*index), saved.finished_in(*index));
+        plan.finished = saved.finished.keys().map(finished).collect();
         plan.apply(admin).await.map(|()| GroupOutcome::Restored)
     }
 }

@@ -9,6 +9,8 @@ pub const MAX_NAMED_PARTITIONS: usize = 250_000;
 /// The maximum total size of group ids and topic names in such a request, counted once per
 /// partition.
 pub const MAX_PARTITION_KEY_BYTES: usize = 32 << 20;
+/// The maximum total size of the finished ranges that a request gives to a share group.
+pub const MAX_FINISHED_BYTES: usize = 16 << 20;
 pub const MAX_ACL_COMPARISONS: usize = 10_000_000;
 /// The maximum number of brokers whose configuration a request may describe or change.
 pub const MAX_BROKER_RESOURCES: usize = 500;

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use milena_cluster::finished_ranges::FinishedRanges;
 use milena_cluster::tier::RestoreRequest;
 use serde::{Deserialize, Serialize};
 
@@ -133,10 +134,31 @@ pub struct RestoredGroup {
     pub is_share: bool,
     /// By partition, within the restored offsets.
     pub offsets: BTreeMap<i32, i64>,
+    /// By partition, the packed ranges that a share group has finished beyond its offset.
+    pub finished: BTreeMap<i32, Vec<u8>>,
+}
+
+impl RestoredGroup {
+    /// The jobs of a partition that the group has finished beyond its offset.
+    pub fn finished_in(&self, partition: i32) -> FinishedRanges {
+        let packed = self.finished.get(&partition).cloned().unwrap_or_default();
+        FinishedRanges::from_packed(packed.into())
+    }
 }
 
 impl RestorePreview {
     pub fn bytes(&self) -> u64 {
         self.partitions.iter().map(|partition| partition.bytes).sum()
+    }
+
+    /// The number of restored offsets that a group will receive.
+    pub fn lag(&self, group: &str) -> i64 {
+        let Some(group) = self.groups.get(group) else { return 0 };
+        let lag = |(index, offset): (&i32, &i64)| {
+            let end = self.partitions.get(*index as usize).map_or(*offset, |it| it.end_offset);
+            let finished = group.finished_in(*index);
+            end - offset - finished.iter().map(|it| it.end.0 - it.first.0).sum::<i64>()
+        };
+        group.offsets.iter().map(lag).sum()
     }
 }

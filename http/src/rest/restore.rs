@@ -57,6 +57,8 @@ pub struct RestoredTopic {
     failure: Option<String>,
     partitions: Vec<RestoredPartition>,
     groups: Vec<RestoredGroup>,
+    /// Which jobs of queues can run again. `validate_only` returns them before the restore.
+    warnings: Vec<String>,
 }
 
 /// The offsets of a restored partition.
@@ -137,6 +139,7 @@ pub async fn restore_topic(
         None => StatusCode::OK,
     };
     let source_topic_id = plan.preview.as_ref().map(|preview| preview.source_id.clone());
+    let warnings = plan.warnings();
     let mut preview = plan.preview.unwrap_or_default();
     let partitions = preview.partitions.iter().enumerate().map(|(index, it)| RestoredPartition {
         partition_id: index,
@@ -159,6 +162,7 @@ pub async fn restore_topic(
         failure: pending.and_then(|progress| progress.failure),
         partitions: partitions.collect(),
         groups: groups.collect(),
+        warnings,
     };
     Ok((status, Json(restored)))
 }

@@ -1,5 +1,9 @@
 //! AlterShareGroupOffsets (91), version 0: sets start offsets of a share group without members
 //! (KIP-932).
+//!
+//! Only Milena knows the fields with tags from 10000. Apache Kafka skips them.
+
+use bytes::Bytes;
 
 use super::request;
 use crate::codec::Text;
@@ -23,6 +27,8 @@ message! {
         partition_index: PartitionIndex [0..],
         /// The first offset whose delivery is not complete; −1 if not initialised.
         start_offset: Offset [0..],
+        /// The records beyond it that the group had finished before the topic was restored.
+        finished_ranges: Bytes [0.., tag 10031],
     }
 
     pub struct AlterShareGroupOffsetsResponse: 0..=0, flexible 0 {

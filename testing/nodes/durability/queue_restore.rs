@@ -39,7 +39,11 @@ fn after_two_restores_no_record_is_repeated_early_or_out_of_order() {
     begin_work(&old);
     let new = restore(&site, restore(&site, old, "second"), "third");
     assert_has_settings(&new);
+    new.run("topic delete t --yes");
+    new.run("topic restore t");
+    new.run("topic restore t --as u");
     finish_work(&new, "t");
+    finish_work(&new, "u");
 }
 
 #[test]

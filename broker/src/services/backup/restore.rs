@@ -12,7 +12,6 @@ use milena_cluster::controller::features::FeatureUpdate;
 use milena_cluster::metadata::image::MILENA_VERSION;
 use milena_cluster::tier::{BucketOwner, SavedOffset};
 use milena_coordinators::group::{GroupRequest, GroupRequestContext, OffsetCommitResults};
-use milena_coordinators::share::state::SharePartitionKey;
 use milena_protocol::api::alter_share_group_offsets::{
     AlterShareGroupOffsetsRequest, AlterShareGroupOffsetsRequestPartition,
     AlterShareGroupOffsetsRequestTopic, AlterShareGroupOffsetsResponse,
@@ -176,6 +175,7 @@ async fn set_share_starts(
             partitions: vec![AlterShareGroupOffsetsRequestPartition {
                 partition_index: saved.partition,
                 start_offset: saved.offset,
+                finished_ranges: saved.finished.packed.clone(),
             }],
         })
     };
@@ -190,13 +190,7 @@ async fn set_share_starts(
         .map(|it| it.error_code)
         .chain([response.error_code])
         .find(|it| !it.is_none());
-    failed.map_or(Ok(()), Err)?;
-    for &SavedOffset { topic_id, partition, offset, ref finished, .. } in offsets {
-        let Some(found) = image.partition(topic_id, partition) else { continue };
-        let key = SharePartitionKey { group: group.clone(), topic_id, partition };
-        broker.share.states.add_finished(&key, found.leader_epoch, offset, finished).await?;
-    }
-    Ok(())
+    failed.map_or(Ok(()), Err)
 }
 
 async fn commit(broker: &Broker, group: &Text, offsets: &[SavedOffset]) -> Result<(), ErrorCode> {

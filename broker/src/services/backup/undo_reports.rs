@@ -7,6 +7,7 @@ use std::sync::Arc;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use milena_cluster::configs::queues::SCHEDULE_GROUP;
 use milena_cluster::configs::{RemovalUndo, TopicTiering};
+use milena_cluster::finished_ranges::FinishedRanges;
 use milena_cluster::tier::{BucketOwner, RestoreRequest, SavedOffset, TierPartition, TopicRestore};
 use milena_protocol::ids::{Offset, PartitionIndex, Timestamp, Uuid};
 use milena_reports::undo::{
@@ -203,9 +204,12 @@ async fn list(
         if as_of < source.last_offsets_at {
             let last =
                 load_topic_offsets(&**store, folder, topic_id, source.last_offsets_at, &[]).await?;
-            found.extend(
-                last.into_iter().map(|it| (kind, SavedOffset { offset: Offset::ZERO, ..it })),
-            );
+            let unstarted = |saved| SavedOffset {
+                offset: Offset::ZERO,
+                finished: FinishedRanges::default(),
+                ..saved
+            };
+            found.extend(last.into_iter().map(|it| (kind, unstarted(it))));
         }
         let offsets = load_topic_offsets(&**store, folder, topic_id, as_of, &removed_ends).await?;
         found.extend(offsets.into_iter().map(|saved| (kind, saved)));
@@ -218,6 +222,11 @@ async fn list(
         group.is_share = kind == GroupKind::Share;
         let offset = saved.offset.0.clamp(partition.start_offset, partition.end_offset);
         group.offsets.insert(saved.partition.0, offset);
+        let finished = saved.finished.below(Offset(partition.end_offset));
+        let finished = finished.missing_in(Offset(offset), &FinishedRanges::default());
+        if !finished.packed.is_empty() {
+            group.finished.insert(saved.partition.0, finished.packed.to_vec());
+        }
     }
     Ok(())
 }

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::{BoxFuture, join_all};
+use milena_cluster::finished_ranges::FinishedRanges;
 use milena_cluster::mirror::ledger;
 use milena_coordinators::group::{
     GroupCoordinator, GroupRequest, ShareStatesChange, ShareStatesEffect, ShareStatesReport,
@@ -45,9 +46,8 @@ pub fn changer(
 }
 
 /// The change to apply to one state.
-#[derive(Clone, Copy)]
 enum StateChange {
-    Create(i32, Option<Offset>),
+    Create(i32, Option<Offset>, FinishedRanges),
     Delete,
 }
 
@@ -59,18 +59,22 @@ async fn change(
 ) {
     let ShareStatesEffect { group, change } = effect;
     let changes: Vec<(TopicIdPartition, StateChange)> = match change {
-        ShareStatesChange::Create { state_epoch, starts } => starts
-            .into_iter()
-            .map(|(partition, start)| (partition, StateChange::Create(state_epoch, start)))
-            .collect(),
+        ShareStatesChange::Create { state_epoch, starts, mut finished } => {
+            let create = |(partition, start)| {
+                let finished = finished.remove(&partition).unwrap_or_default();
+                (partition, StateChange::Create(state_epoch, start, finished))
+            };
+            starts.into_iter().map(create).collect()
+        }
         ShareStatesChange::Delete(partitions) => {
             partitions.into_iter().map(|partition| (partition, StateChange::Delete)).collect()
         }
     };
     let (mut failed, mut deleted) = (BTreeMap::new(), DeletedStates::new());
     for some in changes.chunks(MAX_CONCURRENT) {
-        let changed = some.iter().map(|(partition, change)| async {
-            (*partition, change_one(partitions.context(), &group, *partition, *change).await)
+        let (context, group) = (partitions.context(), &group);
+        let changed = some.iter().map(|(partition, change)| async move {
+            (*partition, change_one(context, group, *partition, change).await)
         });
         for (partition, result) in join_all(changed).await {
             match result {
@@ -104,13 +108,18 @@ async fn change_one(
     context: &ShareContext,
     group: &Text,
     TopicIdPartition { topic_id, partition }: TopicIdPartition,
-    change: StateChange,
+    change: &StateChange,
 ) -> Result<Option<ShareStateSummary>, ErrorCode> {
     let key = SharePartitionKey { group: group.clone(), topic_id, partition };
-    match change {
-        StateChange::Create(state_epoch, start) => {
+    match *change {
+        StateChange::Create(state_epoch, start, ref finished) => {
             let passed = passed_records(context, &key, start).await?;
             context.states.initialize(&key, state_epoch, start).await?;
+            let epoch =
+                context.metadata.image().partition(topic_id, partition).map(|it| it.leader_epoch);
+            if let Some((epoch, start)) = epoch.zip(start) {
+                context.states.add_finished(&key, epoch, start, finished).await?;
+            }
             if let Some(passed) = passed.filter(|it| it.records > 0) {
                 // The seek has taken effect, so it must not fail for its count.
                 let _ = count_seek(context, &key, passed).await;

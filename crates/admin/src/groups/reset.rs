@@ -44,6 +44,8 @@ pub struct ResetPlan {
     has_members: bool,
     /// The changes, ordered by partition.
     pub resets: Vec<PartitionReset>,
+    /// The jobs beyond the new offsets that a share group has finished. Only a restore sets any.
+    pub(crate) finished: BTreeMap<PartitionIndex, FinishedRanges>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -128,6 +130,7 @@ pub async fn plan(admin: &Admin, request: ResetRequest<'_>) -> Result<ResetPlan,
         is_share: is_share || has_jobs,
         has_members: existing.is_some_and(|group| !group.members.is_empty()),
         resets,
+        finished: BTreeMap::new(),
     })
 }
 
@@ -280,7 +283,11 @@ impl ResetPlan {
         let results = match self.is_share {
             true => {
                 let named = offsets.map(|(index, next)| ((self.topic.clone(), index), next));
-                admin.set_share_group_offsets(group, &named.collect()).await?
+                let mut finished = BTreeMap::new();
+                for (index, ranges) in &self.finished {
+                    finished.insert((self.topic.clone(), *index), ranges.packed.clone());
+                }
+                admin.set_share_group_progress(group, &named.collect(), &finished).await?
             }
             false => admin.reset_group_offsets(group, &topic, &offsets.collect()).await?,
         };

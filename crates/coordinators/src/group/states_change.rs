@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use milena_cluster::coordinator::CoordinatorOutput;
+use milena_cluster::finished_ranges::FinishedRanges;
 use milena_cluster::time::ClockReading;
 use milena_protocol::codec::Text;
 use milena_protocol::error_code::ErrorCode;
@@ -26,6 +27,8 @@ pub enum ShareStatesChange {
         state_epoch: i32,
         /// The first offset of each partition; none leaves it to the partition's leader.
         starts: BTreeMap<TopicIdPartition, Option<Offset>>,
+        /// The records beyond those offsets that are finished already.
+        finished: BTreeMap<TopicIdPartition, FinishedRanges>,
     },
     Delete(Vec<TopicIdPartition>),
 }

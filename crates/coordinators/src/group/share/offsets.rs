@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use milena_cluster::configs::queues::SCHEDULE_GROUP;
 use milena_cluster::coordinator::RequestTicket;
+use milena_cluster::finished_ranges::FinishedRanges;
 use milena_cluster::metadata::image::MetadataImage;
 use milena_cluster::time::ClockReading;
 use milena_protocol::api::alter_share_group_offsets::{
@@ -61,7 +62,7 @@ impl ShareGroup {
             };
             return ShareGroupStep::respond(ticket, Reply::AlterShareOffsets(response));
         }
-        let mut starts = BTreeMap::new();
+        let (mut starts, mut finished) = (BTreeMap::new(), BTreeMap::new());
         let mut altered = StatesByTopic::new();
         let mut responses = Vec::with_capacity(requested.len());
         for topic in requested {
@@ -76,10 +77,10 @@ impl ShareGroup {
                     Offset(..-1) => ErrorCode::INVALID_REQUEST,
                     offset => {
                         let start = Some(offset).filter(|offset| *offset != Offset::NONE);
-                        starts.insert(
-                            TopicIdPartition::new(topic_id, requested.partition_index),
-                            start,
-                        );
+                        let partition = TopicIdPartition::new(topic_id, requested.partition_index);
+                        let ranges = FinishedRanges::from_packed(requested.finished_ranges.clone());
+                        starts.insert(partition, start);
+                        finished.insert(partition, ranges);
                         let states = altered.entry(topic_id).or_default();
                         states.name.clone_from(&topic.topic_name);
                         states.partitions.insert(requested.partition_index);
@@ -124,7 +125,7 @@ impl ShareGroup {
         states.begin(&new);
         records.put(STATES, None, &states.to_value());
         let mut step = ShareGroupStep { records: records.list, ..ShareGroupStep::default() };
-        let change = ShareStatesChange::Create { state_epoch: plan.epoch, starts };
+        let change = ShareStatesChange::Create { state_epoch: plan.epoch, starts, finished };
         let purpose = StatesPurpose::OffsetAlteration(ticket, altered, response);
         self.begin_change(purpose, change, &mut step);
         step

@@ -217,8 +217,8 @@ impl ShareGroup {
         }
         states.begin(&missing);
         step.records.extend(self.states_record(&states));
-        let change =
-            ShareStatesChange::Create { state_epoch: self.epoch.max(UNUSED_EPOCH), starts };
+        let (state_epoch, finished) = (self.epoch.max(UNUSED_EPOCH), BTreeMap::new());
+        let change = ShareStatesChange::Create { state_epoch, starts, finished };
         self.begin_change(StatesPurpose::Membership(missing), change, step);
     }
 

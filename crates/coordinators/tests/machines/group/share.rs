@@ -121,6 +121,7 @@ impl CoordinatorFixture {
             offsets.iter().map(|(index, offset)| AlterShareGroupOffsetsRequestPartition {
                 partition_index: PartitionIndex(*index),
                 start_offset: Offset(*offset),
+                ..Default::default()
             });
         let topic = AlterShareGroupOffsetsRequestTopic {
             topic_name: topic.into(),
@@ -584,7 +585,7 @@ fn offsets_are_set_while_nobody_reads() {
     let mut world = group(&[("t", 2)]);
     let ticket = world.alter("t", &[(0, 7), (5, 1), (1, -2)]);
     let effect = world.effect();
-    let ShareStatesChange::Create { state_epoch, starts } = effect.change else {
+    let ShareStatesChange::Create { state_epoch, starts, .. } = effect.change else {
         panic!("deleted")
     };
     let place = TopicIdPartition::new(incarnation("t", 0), PartitionIndex(0));

@@ -190,6 +190,7 @@ impl Grower {
         let start = |partition_index| AlterShareGroupOffsetsRequestPartition {
             partition_index,
             start_offset: Offset::ZERO,
+            ..Default::default()
         };
         let partitions = self.partitions().map(start).collect();
         let topics =
