@@ -187,6 +187,13 @@ impl RestorePlan {
                 preview.source_name
             ));
         }
+        if preview.has_dropped_jobs {
+            warnings.push(
+                "the removal has dropped unfinished jobs, which return; removed jobs that were \
+                 finished or copied to their target shortly before it can run again with them"
+                    .to_owned(),
+            );
+        }
         warnings
     }
 

@@ -6,6 +6,7 @@
 //! from the end of the range before it, its length, and [`FinishedRange::dead_letter_count`].
 
 use std::iter::{from_fn, once};
+use std::ops::Range;
 
 use bytes::Bytes;
 use milena_base::protobuf::{Input, put_varint};
@@ -79,6 +80,12 @@ impl FinishedRanges {
     #[must_use]
     pub fn below(&self, end: Offset) -> Self {
         Self::pack(&mut self.iter().map(|it| FinishedRange { end: it.end.min(end), ..it }))
+    }
+
+    /// A single range.
+    pub fn of(span: Range<Offset>) -> Self {
+        let range = FinishedRange { first: span.start, end: span.end, dead_letter_count: 0 };
+        Self::pack(&mut once(range))
     }
 
     /// The part that a state with this start offset and these ranges has yet to reach.

@@ -117,6 +117,8 @@ pub struct RestorePreview {
     pub groups: BTreeMap<String, RestoredGroup>,
     /// The number of further groups, which the caller may not describe.
     pub hidden_groups: usize,
+    /// Whether a share group or the copier to a target gets jobs back that a removal has dropped.
+    pub has_dropped_jobs: bool,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

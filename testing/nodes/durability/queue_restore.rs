@@ -4,6 +4,7 @@ use milena_harness::command::{CommandLine, assert_contains};
 use milena_harness::files::files_ending;
 use milena_harness::process::Process;
 use milena_harness::process::broker::until;
+use serde_json::json;
 
 use super::bucket_restore::Site;
 use crate::queue_work::{
@@ -73,7 +74,13 @@ fn a_seek_in_a_later_leader_epoch_is_not_taken_for_lost_records() {
 fn a_restored_group_starts_at_the_beginning_of_an_added_partition() {
     let (site, old) = start();
     add_partition_without_workers(&old);
-    finish_added_partition(&restore(&site, old, "new"));
+    let new = restore(&site, old, "new");
+    finish_added_partition(&new);
+
+    // A trim of finished jobs is undone without a repeat, although the saved progress is older.
+    new.run("topic trim t --all --yes");
+    let restored = new.json("topic restore t --as u");
+    assert_eq!(restored["groups"][0]["offsets"], json!({ "0": 1, "1": 1 }));
 }
 
 #[test]
@@ -104,13 +111,15 @@ fn a_restored_target_gets_no_record_again_or_early() {
     new.run("topic restore t");
     assert_eq!(pass_through(&new, "t", "due", "three"), "one,two,three,");
 
-    new.run("tier flush");
-    for command in
-        ["trim t --before 1 --yes", "restore t --as u", "delete t --yes", "restore u --as t"]
-    {
-        new.run(&format!("topic {command}"));
-    }
-    assert_eq!(pass_through(&new, "t", "due", "four"), "one,two,three,four,");
+    new.run("topic trim t --all --yes");
+    // This stores that the progress has passed the scheduled record.
+    pass_through(&new, "t", "due", "four");
+    new.run("topic restore t --as u");
+    new.run("topic delete t --yes");
+    let preview = new.json("topic restore u --as t --dry-run");
+    new.run("topic restore u --as t");
+    assert_eq!(pass_through(&new, "t", "due", "five"), "one,two,three,four,five,");
+    assert_contains(&preview["warnings"].to_string(), &["dropped unfinished jobs"]);
     let start = &new.json("group describe __milena_schedule")["partitions"][0]["committed"];
     assert_eq!(*start, 0, "the trimmed record waits again");
 
@@ -123,7 +132,7 @@ fn a_restored_target_gets_no_record_again_or_early() {
     }
     let third = restore(&site, new, "third");
     third.run(&format!("topic restore t --id={id}"));
-    assert_eq!(pass_through(&third, "t", "due", "five"), "one,two,three,four,five,");
+    assert_eq!(pass_through(&third, "t", "due", "six"), "one,two,three,four,five,six,");
 }
 
 #[test]

@@ -8,7 +8,8 @@ use milena_cluster::finished_ranges::FinishedRanges;
 use milena_cluster::metadata::image::MetadataImage;
 use milena_cluster::tier::{BucketOwner, SavedOffset};
 use milena_coordinators::group::{GroupRequest, Reply};
-use milena_coordinators::share::state::SharePartitionKey;
+use milena_coordinators::share::partition::DropReason;
+use milena_coordinators::share::state::{SharePartitionKey, ShareState};
 use milena_protocol::api::offset_fetch::OffsetFetchRequestGroup;
 use milena_protocol::codec::Text;
 use milena_protocol::ids::{LeaderEpoch, Offset, PartitionIndex, Timestamp};
@@ -202,6 +203,13 @@ async fn committed_offsets(
     Some(offsets)
 }
 
+/// Returns a text that changes whenever a removal or a seek passes unfinished jobs.
+fn passed_jobs(state: &ShareState) -> Text {
+    let kinds = [DropReason::Deleted, DropReason::Seek].map(|reason| reason as i8);
+    let losses = kinds.iter().filter_map(|kind| state.losses.iter().find(|it| it.kind == *kind));
+    String::from_iter(losses.map(|it| format!("{}@{} ", it.value, it.at.0))).into()
+}
+
 /// For each share group, the first offsets whose delivery is not complete, and what it has finished
 /// beyond them.
 async fn share_start_offsets(
@@ -225,7 +233,7 @@ async fn share_start_offsets(
                 let state = broker.share.states.read_finished(&key, ALL_RANGES).await.ok()?;
                 let Some(offset) = state.start else { continue };
                 let (group, metadata, finished) =
-                    (key.group, Text::default(), state.finished.unwrap_or_default());
+                    (key.group, passed_jobs(&state), state.finished.unwrap_or_default());
                 offsets.push(SavedOffset {
                     group,
                     topic_id,

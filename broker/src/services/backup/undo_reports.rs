@@ -8,7 +8,9 @@ use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use milena_cluster::configs::queues::SCHEDULE_GROUP;
 use milena_cluster::configs::{RemovalUndo, TopicTiering};
 use milena_cluster::finished_ranges::FinishedRanges;
-use milena_cluster::tier::{BucketOwner, RestoreRequest, SavedOffset, TierPartition, TopicRestore};
+use milena_cluster::tier::{
+    BucketOwner, DeletedTopic, RestoreRequest, SavedOffset, TierPartition, TopicRestore,
+};
 use milena_protocol::ids::{Offset, PartitionIndex, Timestamp, Uuid};
 use milena_reports::undo::{
     RestorePreview, RestoreProgress, RestoreSubject, RestoredPartition, Undo, UndoReport,
@@ -74,6 +76,8 @@ struct PreviewSource {
     last_offsets_at: Timestamp,
     /// The starts of its logs, which its manifests may not have yet.
     log_starts: BTreeMap<i32, Offset>,
+    /// The deleted topic whose copying to a target continues, and when it was deleted.
+    replaced_schedule: Option<(Uuid, Timestamp)>,
 }
 
 /// # Errors
@@ -122,6 +126,9 @@ async fn select_source(
         })?;
     }
     let is_copy = request.is_copy_of(&source);
+    let replaced = request.replaced(&image, &source).filter(|it| it.id != source.topic.id);
+    let replaced = DeletedTopic::all(&image).find(|it| replaced.as_ref() == Some(&it.topic));
+    let replaced_schedule = replaced.map(|it| (it.topic.id, it.ended_at().unwrap_or(NEWEST)));
     let preview = RestorePreview {
         source_name: request.name.clone(),
         source_id: source.topic.id.to_string(),
@@ -136,6 +143,7 @@ async fn select_source(
         has_history: is_copy,
         until: request.until(),
         log_starts,
+        replaced_schedule,
         offsets: (source.topic.id, source.offsets_time(request, NEWEST)),
         last_offsets_at: source.deleted_at.unwrap_or(NEWEST),
     };
@@ -161,6 +169,7 @@ fn find_begun(broker: &Broker, name: &str) -> Result<(RestorePreview, PreviewSou
         // No group may start behind the records that were written after the restore.
         until: if restore.is_pending { restore.until } else { Some(restore.as_of) },
         log_starts: BTreeMap::new(),
+        replaced_schedule: None,
         offsets: (restore.source_id, restore.as_of),
         last_offsets_at: if restore.is_copy() { NEWEST } else { restore.as_of },
     };
@@ -187,16 +196,13 @@ async fn list(
     preview.partitions =
         stream::iter(partitions).buffered(CONCURRENT_PARTITIONS).try_collect().await?;
     let (topic_id, as_of) = source.offsets;
-    let copied = preview.partitions.iter().take(if preview.is_copy { usize::MAX } else { 0 });
-    let starts = Vec::from_iter((0..).zip(copied.map(|it| Offset(it.start_offset))));
-    let removed_ends = stream::iter(starts).map(|(index, start)| async move {
-        let partition = TierPartition { topic_id, index: PartitionIndex(index) };
-        let stored = load_manifest(&**store, partition, None).await?.map(|it| it.log_start);
-        let end = stored.max(source.log_starts.get(&index).copied());
-        Ok::<_, TierError>(end.filter(|end| *end > start).unwrap_or(Offset::ZERO))
-    });
-    let removed_ends: Vec<Offset> =
-        removed_ends.buffered(CONCURRENT_PARTITIONS).try_collect().await?;
+    let removed_ends = find_removed_ends(&**store, preview, topic_id, &source.log_starts).await?;
+    if let Some((id, deleted_at)) = source.replaced_schedule {
+        let ends = find_removed_ends(&**store, preview, id, &BTreeMap::new()).await?;
+        let saved = load_topic_offsets(&**store, (owner, GroupKind::Share), id, deleted_at, &ends);
+        preview.has_dropped_jobs =
+            saved.await?.iter().any(|it| it.group == SCHEDULE_GROUP && !it.metadata.is_empty());
+    }
     let mut found = Vec::new();
     for kind in GroupKind::ALL {
         let folder = (owner, kind);
@@ -212,6 +218,8 @@ async fn list(
             found.extend(last.into_iter().map(|it| (kind, unstarted(it))));
         }
         let offsets = load_topic_offsets(&**store, folder, topic_id, as_of, &removed_ends).await?;
+        preview.has_dropped_jobs |=
+            kind == GroupKind::Share && offsets.iter().any(|it| !it.metadata.is_empty());
         found.extend(offsets.into_iter().map(|saved| (kind, saved)));
     }
     for (kind, saved) in found {
@@ -229,6 +237,24 @@ async fn list(
         }
     }
     Ok(())
+}
+
+/// Returns, by partition, the end of the records that a copy has and a topic has removed, or 0.
+async fn find_removed_ends(
+    store: &dyn Store,
+    preview: &RestorePreview,
+    topic_id: Uuid,
+    log_starts: &BTreeMap<i32, Offset>,
+) -> Result<Vec<Offset>, TierError> {
+    let copied = preview.partitions.iter().take(if preview.is_copy { usize::MAX } else { 0 });
+    let starts = Vec::from_iter((0..).zip(copied.map(|it| Offset(it.start_offset))));
+    let ends = stream::iter(starts).map(|(index, start)| async move {
+        let partition = TierPartition { topic_id, index: PartitionIndex(index) };
+        let stored = load_manifest(store, partition, None).await?.map(|it| it.log_start);
+        let end = stored.max(log_starts.get(&index).copied());
+        Ok::<_, TierError>(end.filter(|end| *end > start).unwrap_or(Offset::ZERO))
+    });
+    ends.buffered(CONCURRENT_PARTITIONS).try_collect().await
 }
 
 fn describe(offsets: Range<Offset>, bytes: u64, gaps: Vec<Range<Offset>>) -> RestoredPartition {

@@ -3,9 +3,7 @@
 //!
 //! The copier starts as soon as the topic exists, so no client could set its offsets in time.
 
-use std::iter::once;
-
-use milena_cluster::finished_ranges::{FinishedRange, FinishedRanges};
+use milena_cluster::finished_ranges::FinishedRanges;
 use milena_cluster::metadata::image::MetadataImage;
 use milena_cluster::tier::{BucketOwner, DeletedTopic, SavedOffset, TierPartition, TopicRestore};
 use milena_coordinators::share::state::{SharePartitionKey, ShareState};
@@ -52,27 +50,15 @@ impl Predecessor {
         key: &SharePartitionKey,
         log_start: Offset,
     ) -> Result<FinishedRanges, TierError> {
-        let folder = (owner, GroupKind::Share);
-        let copied = |all: Vec<SavedOffset>| {
-            let own = all.iter().find(|it| it.group == key.group && it.partition == key.partition);
-            own.map_or_else(FinishedRanges::default, |it| {
-                let passed =
-                    FinishedRange { first: Offset::ZERO, end: it.offset, dead_letter_count: 0 };
-                let beyond = it.finished.missing_in(it.offset, &FinishedRanges::default());
-                FinishedRanges::pack(&mut once(passed).chain(beyond.iter()))
-            })
-        };
-        let last = copied(load_topic_offsets(store, folder, self.id, self.deleted_at, &[]).await?);
         let partition = TierPartition { topic_id: self.id, index: key.partition };
         let removed_end = load_manifest(store, partition, None).await?.map(|it| it.log_start);
-        let Some(removed_end) = removed_end.filter(|end| *end > log_start) else { return Ok(last) };
         // A trim also moves the progress past records that were never copied.
         let mut ends = vec![Offset::ZERO; key.partition.0 as usize];
-        ends.push(removed_end);
-        let earlier = load_topic_offsets(store, folder, self.id, self.deleted_at, &ends).await?;
-        let earlier = copied(earlier).below(removed_end);
-        let later = last.missing_in(removed_end, &FinishedRanges::default());
-        Ok(FinishedRanges::pack(&mut earlier.iter().chain(later.iter())))
+        ends.extend(removed_end.filter(|end| *end > log_start));
+        let folder = (owner, GroupKind::Share);
+        let all = load_topic_offsets(store, folder, self.id, self.deleted_at, &ends).await?;
+        let own = all.iter().find(|it| it.group == key.group && it.partition == key.partition);
+        Ok(own.map(SavedOffset::all_finished).unwrap_or_default())
     }
 }
 

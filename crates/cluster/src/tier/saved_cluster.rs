@@ -51,7 +51,8 @@ pub struct SavedOffset {
     pub topic_id: Uuid,
     pub partition: PartitionIndex,
     pub offset: Offset,
-    /// The text that the consumer committed with it.
+    /// The text that the consumer committed with it. That of a share group changes whenever its
+    /// offset passes unfinished jobs, and is empty until then.
     pub metadata: Text,
     /// What a share group has finished beyond the offset.
     pub finished: FinishedRanges,
@@ -62,6 +63,20 @@ impl SavedOffset {
     /// that were sent back, as its finished ranges.
     pub fn is_letter_note(&self) -> bool {
         self.group.is_empty()
+    }
+
+    /// The finished ranges, and the records below the offset.
+    pub fn all_finished(&self) -> FinishedRanges {
+        let passed = FinishedRanges::of(Offset::ZERO..self.offset);
+        let beyond = self.finished.missing_in(self.offset, &FinishedRanges::default());
+        FinishedRanges::pack(&mut passed.iter().chain(beyond.iter()))
+    }
+
+    /// Takes back a share group's progress over these jobs.
+    pub fn reopen(&mut self, jobs: &FinishedRanges) {
+        let finished = self.all_finished().missing_in(Offset::ZERO, jobs);
+        self.offset = jobs.iter().next().map_or(self.offset, |it| it.first.min(self.offset));
+        self.finished = finished.missing_in(self.offset, &FinishedRanges::default());
     }
 }
 

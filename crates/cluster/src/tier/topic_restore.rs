@@ -105,7 +105,7 @@ impl RestoreRequest {
 
     /// The topic whose name and records a copy takes: its source, or the deleted topic of which
     /// that is a copy.
-    fn replaced(&self, image: &MetadataImage, source: &RestoreSource) -> Option<SavedTopic> {
+    pub fn replaced(&self, image: &MetadataImage, source: &RestoreSource) -> Option<SavedTopic> {
         if self.target == self.name {
             return Some(source.topic.clone());
         }
