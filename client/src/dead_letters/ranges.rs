@@ -42,6 +42,19 @@ impl SentRanges {
         kept.map(move |(first, end)| (Offset(*first), Offset(limit.min(*end))))
     }
 
+    /// Adds the offsets below `end` that were sent back from a topic with the same records.
+    pub fn add_below(&mut self, other: &Self, end: Offset) {
+        let added = other.iter().map(|(first, last_end)| (first.0, last_end.min(end).0));
+        let mut all = Vec::from_iter(std::mem::take(&mut self.ranges).into_iter().chain(added));
+        all.sort_unstable();
+        for (first, end) in all.into_iter().filter(|(first, end)| first < end) {
+            match self.ranges.values_mut().next_back().filter(|before| first <= **before) {
+                Some(before) => *before = end.max(*before),
+                None => _ = self.ranges.insert(first, end),
+            }
+        }
+    }
+
     /// Returns the offset from which other records may have replaced those of the ranges.
     fn limit(&self) -> i64 {
         self.lost_from.map_or(i64::MAX, |it| it.0)
@@ -111,6 +124,13 @@ mod tests {
         assert_eq!((has, read.start()), (vec![0, 1, 5, 6, 7, 9], Offset(2)));
         assert_eq!(read, ranges);
         assert_eq!(SentRanges::of_text(""), SentRanges::default());
+    }
+
+    #[test]
+    fn added_ranges_are_merged() {
+        let mut ranges = SentRanges::of_text("0,4-9,20");
+        ranges.add_below(&SentRanges::of_text("1,5,8-11,14-18,30"), Offset(16));
+        assert_eq!(ranges.to_text(), "0-1,4-11,14-15,20");
     }
 
     /// The epoch of an earlier record would make the later ones look lost.

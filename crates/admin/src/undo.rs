@@ -194,6 +194,12 @@ impl RestorePlan {
                     .to_owned(),
             );
         }
+        if preview.copies_letters {
+            warnings.push(format!(
+                "a dead letter that is pending now can be sent back from both {} and {}",
+                preview.source_name, self.target
+            ));
+        }
         warnings
     }
 

@@ -119,6 +119,8 @@ pub struct RestorePreview {
     pub hidden_groups: usize,
     /// Whether a share group or the copier to a target gets jobs back that a removal has dropped.
     pub has_dropped_jobs: bool,
+    /// Whether a topic that takes dead letters is copied under another name.
+    pub copies_letters: bool,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

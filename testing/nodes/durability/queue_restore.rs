@@ -326,10 +326,18 @@ fn a_deleted_topic_keeps_its_marks_in_two_restores_of_the_cluster() {
 }
 
 #[test]
-fn a_copy_has_the_marks_of_its_source() {
+fn a_copy_has_the_marks_of_its_source_and_of_the_topic_that_it_replaces() {
     let (_site, node) = with_sent_letter();
     node.run("topic restore dlq --as copy");
-    assert_eq!(node.run("topic dead-letters copy --send-back"), "1 record sent back\n");
+    let sent = node.run("topic dead-letters copy --send-back --search one");
+    assert_eq!(sent, "0 records sent back\n");
+    // These two have the same offset.
+    send(&node, "dlq -H __dlq.errors.topic=t", "three");
+    send(&node, "copy -H __dlq.errors.topic=t", "four");
+    node.run(SEND_BACK);
+    node.run("topic delete dlq --yes");
+    node.run("topic restore copy --as dlq");
+    assert_eq!(finish_letters(&node), "one,two,three,four,");
 }
 
 #[test]

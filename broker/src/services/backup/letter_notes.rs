@@ -4,18 +4,19 @@
 //! records can therefore be ahead of the notes, and a restore searches them for the rest.
 
 use std::collections::BTreeSet;
+use std::iter::successors;
 use std::time::Duration;
 
 use milena_client::ClientError;
 use milena_client::client::Client;
-use milena_client::dead_letters::{NOTES_TOPIC, SentRanges, notes};
+use milena_client::dead_letters::notes::{self, NOTES_TOPIC, Sent};
 use milena_cluster::backup::{OffsetReading, OffsetSaver};
 use milena_cluster::configs::TopicTiering;
 use milena_cluster::finished_ranges::{FinishedRange, FinishedRanges};
 use milena_cluster::metadata::image::MetadataImage;
 use milena_cluster::tier::{BucketOwner, DeletedTopic, SavedOffset, TierPartition, TopicRestore};
 use milena_protocol::codec::Text;
-use milena_protocol::ids::{Offset, PartitionIndex};
+use milena_protocol::ids::{LeaderEpoch, Offset, PartitionIndex, Uuid};
 use milena_replication::peers::{BrokerConnector, PeerPurpose};
 use milena_tier::backup::{check_owner, save_offsets};
 use milena_tier::layout::LETTER_NOTES;
@@ -70,25 +71,39 @@ pub(super) async fn save(
     Ok(true)
 }
 
-/// Gives a complete copy the notes of its source, before its topic is created.
+/// Gives a complete copy the notes of its source, before its topic is created. If the source is a
+/// copy too, it also gets those that the original has had since.
 pub(super) async fn copy(broker: &Broker, restore: &TopicRestore) -> Result<(), String> {
-    if !has_notes(&broker.metadata.image()) {
+    let image = broker.metadata.image_owned();
+    if !has_notes(&image) {
         return Ok(());
     }
     let describe = |error: ClientError| format!("cannot copy the marks of dead letters: {error}");
     let store = broker.tiering.probed_store().await.map_err(|error| error.to_string())?;
     let client = connect(broker).await.map_err(describe)?;
     let mut all = notes::read_all(&client, &notes::consumer_options()).await.map_err(describe)?;
-    let (topic_id, mut records) = (restore.topic.id, Vec::new());
-    for (index, sent) in all.remove(&restore.source_id).unwrap_or_default() {
-        let manifest = load_manifest(&*store, TierPartition { topic_id, index }, None).await;
-        let Some(manifest) = manifest.map_err(|error| error.to_string())? else { continue };
-        // New letters get the offsets from the end of the copy on.
-        let ranges = sent.iter().map(|(first, end)| (first, end.min(manifest.end_offset)));
-        let kept: SentRanges = ranges.filter(|(first, end)| first < end).collect();
-        records.push(notes::note(topic_id, index, &sent).value(kept.to_text()));
+    let (topic_id, mut copied) = (restore.topic.id, Sent::new());
+    for (source_id, last_epoch) in ancestors(&image, restore) {
+        for (index, sent) in all.remove(&source_id).unwrap_or_default() {
+            let manifest = load_manifest(&*store, TierPartition { topic_id, index }, None).await;
+            let Some(manifest) = manifest.map_err(|error| error.to_string())? else { continue };
+            // New letters get the offsets from the end of a copy on.
+            let later = manifest.epochs.iter().find(|it| it.epoch > last_epoch);
+            let end = later.map_or(manifest.end_offset, |it| it.start_offset);
+            copied.entry(index).or_default().add_below(&sent, end);
+        }
     }
+    let records = Vec::from_iter(copied.iter().map(|(at, sent)| notes::note(topic_id, *at, sent)));
     if records.is_empty() { Ok(()) } else { notes::write(&client, records).await.map_err(describe) }
+}
+
+/// The topics whose records a copy has, each with the last leader epoch of those records.
+fn ancestors(image: &MetadataImage, restore: &TopicRestore) -> Vec<(Uuid, LeaderEpoch)> {
+    let source_of = |&(id, epoch): &(Uuid, LeaderEpoch)| {
+        let copy = TopicRestore::all(image).find(|it| it.topic.id == id && it.is_copy())?;
+        Some((copy.source_id, epoch.min(copy.topic.leader_epoch)))
+    };
+    successors(Some((restore.source_id, LeaderEpoch(i32::MAX))), source_of).collect()
 }
 
 /// A note does not say to which topics its letters went.

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use milena_cluster::configs::queues::SCHEDULE_GROUP;
+use milena_cluster::configs::topic_keys::ERRORS_DEADLETTERQUEUE_GROUP_ENABLE;
 use milena_cluster::configs::{RemovalUndo, TopicTiering};
 use milena_cluster::finished_ranges::FinishedRanges;
 use milena_cluster::tier::{
@@ -129,11 +130,14 @@ async fn select_source(
     let replaced = request.replaced(&image, &source).filter(|it| it.id != source.topic.id);
     let replaced = DeletedTopic::all(&image).find(|it| replaced.as_ref() == Some(&it.topic));
     let replaced_schedule = replaced.map(|it| (it.topic.id, it.ended_at().unwrap_or(NEWEST)));
+    let takes_letters =
+        broker.resolver(&image).topic(&request.name, ERRORS_DEADLETTERQUEUE_GROUP_ENABLE);
     let preview = RestorePreview {
         source_name: request.name.clone(),
         source_id: source.topic.id.to_string(),
         is_source_deleted: source.is_deleted,
         is_copy,
+        copies_letters: takes_letters && !source.is_deleted && replaced_schedule.is_none(),
         ..RestorePreview::default()
     };
     let source = PreviewSource {
