@@ -15,6 +15,7 @@ mod letter;
 #[doc(hidden)]
 pub mod notes;
 mod origin;
+mod pending;
 mod ranges;
 #[doc(hidden)]
 pub mod recovery;
@@ -30,7 +31,6 @@ use tokio::time::timeout;
 
 pub use self::letter::{DeadLetter, SENT_BACK};
 pub use self::notes::NOTES_TOPIC;
-use self::notes::Sent;
 pub use self::origin::Origin;
 #[doc(hidden)]
 pub use self::origin::{EMPTY_RECORD, GENERATED_KEY, kept_header_name};
@@ -38,9 +38,8 @@ pub use self::origin::{EMPTY_RECORD, GENERATED_KEY, kept_header_name};
 pub use self::ranges::SentRanges;
 use self::sender::{LetterSender, Outcome};
 use crate::client::Client;
-use crate::consumer::{ConsumerOptions, Start};
+use crate::consumer::ConsumerOptions;
 use crate::error::ClientError;
-use crate::metadata::Topic;
 
 /// A larger letter is sent only compressed, because a broker closes the connection of a request
 /// that exceeds its limit.
@@ -95,8 +94,7 @@ pub struct DeadLetterTopic {
 impl DeadLetterTopic {
     /// Creates a handle to the dead-letter topic with this name.
     pub fn new(client: &Client, name: &str) -> Self {
-        let (limits, mut consumer) = (DeadLetterLimits::NONE, notes::consumer_options());
-        consumer.max_batch_bytes = ConsumerOptions::default().max_batch_bytes;
+        let (limits, consumer) = (DeadLetterLimits::NONE, pending::consumer_options());
         Self { client: client.clone(), name: name.into(), limits, consumer, only: None }
     }
 
@@ -135,7 +133,7 @@ impl DeadLetterTopic {
         let topic = self.client.topic(&self.name, false).await?;
         let sent = notes::read(&self.client, &self.consumer, &topic).await?;
         let (mut found, mut bytes) = (Vec::new(), 0);
-        self.read(&topic, &sent, |letter| {
+        pending::read(&self.client, &self.consumer, (&topic, &sent), self.only, |letter| {
             if is_chosen(&letter) {
                 bytes += letter.size_bytes();
                 found.push(letter.detached());
@@ -175,23 +173,33 @@ impl DeadLetterTopic {
         let id = Self::transactional_id(&self.name);
         let begin = |codec| LetterSender::begin(&self.client, &self.consumer, &id, &topic, codec);
         let mut sender = begin(Compression::None).await?;
+        if let Some(since) = notes::search_from(&sender.sent) {
+            recovery::search(&self.client, &self.consumer, &self.name, Some(since)).await?;
+            sender = begin(Compression::None).await?;
+        }
         let (mut chosen, mut bytes, mut without_copy) = (Vec::new(), 0, 0);
         let mut is_incomplete = false;
-        let search = self.read(&topic, &sender.sent, |mut letter| {
-            is_incomplete = chosen.len() >= self.limits.records || bytes >= self.limits.bytes;
-            if is_incomplete {
-                return false;
-            }
-            match (is_chosen(&mut letter), letter.has_copy()) {
-                (true, true) => {
-                    bytes += letter.size_bytes();
-                    chosen.push(letter.detached());
+        let search = pending::read(
+            &self.client,
+            &self.consumer,
+            (&topic, &sender.sent),
+            self.only,
+            |mut letter| {
+                is_incomplete = chosen.len() >= self.limits.records || bytes >= self.limits.bytes;
+                if is_incomplete {
+                    return false;
                 }
-                (true, false) => without_copy += 1,
-                (false, _) => {}
-            }
-            true
-        });
+                match (is_chosen(&mut letter), letter.has_copy()) {
+                    (true, true) => {
+                        bytes += letter.size_bytes();
+                        chosen.push(letter.detached());
+                    }
+                    (true, false) => without_copy += 1,
+                    (false, _) => {}
+                }
+                true
+            },
+        );
         let searched = timeout(self.limits.search_time, search).await;
         match searched {
             Ok(searched) => searched?,
@@ -208,34 +216,5 @@ impl DeadLetterTopic {
             begin(Compression::Zstd).await?.send(&large, &mut outcome).await?;
         }
         Ok(SentBack { sent: outcome.into_result()?, without_copy, is_incomplete })
-    }
-
-    /// Passes the dead letters that have not been sent back to `take`, until it returns false or
-    /// the current end of the topic is reached.
-    async fn read(
-        &self,
-        topic: &Topic,
-        sent: &Sent,
-        mut take: impl FnMut(DeadLetter) -> bool,
-    ) -> Result<(), ClientError> {
-        let partitions = topic.partitions.iter().filter_map(|one| {
-            let first = match self.only {
-                Some((partition, offset)) => (partition == one.index).then_some(offset)?,
-                None => sent.get(&one.index).map_or(Offset::ZERO, SentRanges::start),
-            };
-            Some((one.index, Start::Offset(first)))
-        });
-        notes::read_to_end(&self.client, &self.consumer, &self.name, partitions, |record| {
-            if let Some((_, offset)) = self.only.filter(|(_, offset)| *offset != record.offset) {
-                return record.offset < offset;
-            }
-            let epoch = Some(record.leader_epoch);
-            let is_sent = |ranges: &SentRanges| ranges.has(record.offset, epoch);
-            if sent.get(&record.partition).is_some_and(is_sent) {
-                return true;
-            }
-            Origin::of(&record).is_none_or(|origin| take(DeadLetter { record, origin }))
-        })
-        .await
     }
 }

@@ -6,11 +6,12 @@
 //! in a mirror too: a source with such notes is Milena, whose epochs never fall.
 
 use std::collections::BTreeMap;
+use std::str::FromStr;
 use std::time::Duration;
 
 use milena_protocol::api::fetch::FetchPartitionResponse;
 use milena_protocol::error_code::ErrorCode;
-use milena_protocol::ids::{LeaderEpoch, Offset, PartitionIndex, Uuid};
+use milena_protocol::ids::{LeaderEpoch, Offset, PartitionIndex, Timestamp, Uuid};
 use tokio::time::Instant;
 
 use super::ranges::SentRanges;
@@ -30,6 +31,8 @@ pub const NOTES_TOPIC: &str = "__milena_dead_letters";
 const EPOCH_HEADER: &str = "milena.leader-epoch";
 /// The feature and its level from which notes have that header.
 const EPOCH_LEVEL: (&str, i16) = ("milena.version", 6);
+/// The header of a note that has its [`SentRanges::search_from`].
+const SEARCH_HEADER: &str = "milena.search-from";
 /// The timeout of one poll, which elapses in full at the end of a topic.
 const POLL: Duration = Duration::from_millis(10);
 /// The topic's `max.message.bytes`. A note grows with the gaps among the letters that were sent.
@@ -212,23 +215,32 @@ async fn until_found<T, F: Future<Output = Result<T, ClientError>>>(
     }
 }
 
-fn parse_epoch(record: &ConsumedRecord) -> Option<LeaderEpoch> {
-    let (_, value) = record.headers.iter().find(|(name, _)| name == EPOCH_HEADER)?;
-    std::str::from_utf8(value.as_deref()?).ok()?.parse().ok().map(LeaderEpoch)
+fn parse_header<T: FromStr>(record: &ConsumedRecord, header: &str) -> Option<T> {
+    let (_, value) = record.headers.iter().find(|(name, _)| name == header)?;
+    std::str::from_utf8(value.as_deref()?).ok()?.parse().ok()
+}
+
+/// Returns the time from which a topic's notes are incomplete, if they are.
+pub fn search_from(sent: &Sent) -> Option<Timestamp> {
+    sent.values().filter_map(|it| it.search_from).min()
 }
 
 /// Returns the arguments of [`note`] for a record.
 pub fn parse(record: &ConsumedRecord) -> Option<(Uuid, PartitionIndex, SentRanges)> {
     let (id, partition) = std::str::from_utf8(record.key.as_deref()?).ok()?.rsplit_once(' ')?;
     let mut ranges = SentRanges::of_text(std::str::from_utf8(record.value.as_deref()?).ok()?);
-    ranges.last_epoch = parse_epoch(record);
+    ranges.last_epoch = parse_header(record, EPOCH_HEADER).map(LeaderEpoch);
+    ranges.search_from = parse_header(record, SEARCH_HEADER).map(Timestamp);
     Some((Uuid::parse(id)?, PartitionIndex(partition.parse().ok()?), ranges))
 }
 
 /// Builds the record that notes which offsets of a partition were sent back.
 pub fn note(topic: Uuid, partition: PartitionIndex, sent: &SentRanges) -> NewRecord {
-    let record =
+    let mut record =
         NewRecord::new(NOTES_TOPIC).key(format!("{topic} {partition}")).value(sent.to_text());
+    if let Some(at) = sent.search_from {
+        record = record.header(SEARCH_HEADER, at.0.to_string());
+    }
     match sent.last_epoch {
         Some(epoch) => record.header(EPOCH_HEADER, epoch.0.to_string()),
         None => record,

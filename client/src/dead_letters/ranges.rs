@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use milena_protocol::ids::{LeaderEpoch, Offset};
+use milena_protocol::ids::{LeaderEpoch, Offset, Timestamp};
 
 /// A set of offsets, stored as disjoint, non-adjacent ranges.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -14,6 +14,9 @@ pub struct SentRanges {
     /// The offset from which the topic has lost these records. The text keeps them until a record
     /// has replaced one, because a leader can get them back from the bucket.
     pub(super) lost_from: Option<Offset>,
+    /// The topic's notes can lack what was sent back from this time on, until a search has found
+    /// it. Backups and mirrors pass it on with the ranges. The text lacks it.
+    pub search_from: Option<Timestamp>,
 }
 
 impl SentRanges {

@@ -4,6 +4,7 @@
 //! the dead-letter topic may have lost its tail, and another letter may have that offset. So the
 //! record must also have the letter's key and value, and follow the record that failed.
 
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 
@@ -12,10 +13,11 @@ use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{LeaderEpoch, Offset, PartitionIndex, Timestamp};
 
 use super::letter::SENT_BACK;
-use super::{DeadLetterTopic, notes};
+use super::ranges::SentRanges;
+use super::{notes, pending};
 use crate::admin::Admin;
 use crate::client::Client;
-use crate::consumer::Start;
+use crate::consumer::{ConsumerOptions, Start};
 use crate::error::{BoxedFuture, ClientError};
 
 /// How much earlier than its commit a record can be dated, by its transaction and its sender's
@@ -47,18 +49,29 @@ pub fn find_topics<'a>(client: &'a Client, names: &'a [&'a str]) -> BoxedFuture<
 }
 
 /// Notes the pending letters of a topic whose records were sent back. The existing notes are
-/// complete as of `since`, which bounds the search.
+/// complete as of `since`, which bounds the search, unless they name an earlier time.
 pub fn note_resent<'a>(
     client: &'a Client,
     name: &'a str,
     since: Option<Timestamp>,
 ) -> BoxedFuture<'a, Result<(), ClientError>> {
+    Box::pin(async move { search(client, &pending::consumer_options(), name, since).await })
+}
+
+/// [`note_resent`] with the limits of a caller.
+pub(super) fn search<'a>(
+    client: &'a Client,
+    options: &'a ConsumerOptions,
+    name: &'a str,
+    since: Option<Timestamp>,
+) -> BoxedFuture<'a, Result<(), ClientError>> {
     Box::pin(async move {
-        let letters = DeadLetterTopic::new(client, name);
-        let (topic, options) = (client.topic(name, false).await?, &letters.consumer);
+        let topic = client.topic(name, false).await?;
         let sent = notes::read(client, options, &topic).await?;
+        let unfinished = notes::search_from(&sent);
+        let since = since.map(|at| at.min(unfinished.unwrap_or(at)));
         let mut pending: BTreeMap<String, BTreeMap<u64, PendingLetter>> = BTreeMap::new();
-        let reading = letters.read(&topic, &sent, |letter| {
+        let reading = pending::read(client, options, (&topic, &sent), None, |letter| {
             let (resent, record) = (letter.resent(), &letter.record);
             let (partition, offset, epoch) = (record.partition, record.offset, record.leader_epoch);
             let found = PendingLetter { partition, offset, epoch, origin: letter.origin.offset };
@@ -74,7 +87,8 @@ pub fn note_resent<'a>(
                 Err(error) if error.code().is_some_and(|it| NO_TOPIC.contains(&it)) => continue,
                 Err(error) => return Err(error),
             };
-            let start = |at: Timestamp| Start::Time(Timestamp((at.0 - MARGIN_MS).max(0)));
+            let start =
+                |at: Timestamp| Start::Time(Timestamp(at.0.saturating_sub(MARGIN_MS).max(0)));
             let start = since.map_or(Start::Beginning, start);
             let partitions = partitions.into_iter().map(|index| (index, start));
             let reading = notes::read_to_end(client, options, &origin, partitions, |record| {
@@ -85,7 +99,7 @@ pub fn note_resent<'a>(
             });
             reading.await?;
         }
-        if found.is_empty() {
+        if found.is_empty() && unfinished.is_none() {
             return Ok(());
         }
         // Others may have been sent back during the search.
@@ -95,8 +109,14 @@ pub fn note_resent<'a>(
             let epoch = has_epochs.then_some(letter.epoch);
             sent.entry(letter.partition).or_default().add(letter.offset, epoch);
         }
-        let notes = Vec::from_iter(sent.iter().map(|(at, it)| notes::note(topic.id, *at, it)));
-        notes::write(client, notes).await
+        // The last note ends the search, so that an interruption leaves it unfinished.
+        let mut sent = Vec::from_iter(sent);
+        sent.sort_by_key(|(_, it)| Reverse(it.search_from.map_or(i64::MAX, |at| at.0)));
+        let note = |(at, mut ranges): (_, SentRanges)| {
+            ranges.search_from = None;
+            notes::note(topic.id, at, &ranges)
+        };
+        notes::write(client, Vec::from_iter(sent.into_iter().map(note))).await
     })
 }
 

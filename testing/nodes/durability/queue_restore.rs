@@ -3,7 +3,7 @@
 use milena_harness::command::{CommandLine, assert_contains};
 use milena_harness::files::files_ending;
 use milena_harness::process::Process;
-use milena_harness::process::broker::until;
+use milena_harness::process::broker::{now_ms, until};
 use serde_json::json;
 
 use super::bucket_restore::Site;
@@ -232,10 +232,38 @@ fn the_search_for_resent_jobs_blocks_send_backs_and_outlasts_a_restart() {
     let new = site.start("new", &[SETTINGS[0], "request.timeout.ms=1000"]);
     until("the saved marks", || !site.path("new/restore-notes").exists());
     new.assert_fails(&format!("{SEND_BACK} --search one --timeout 2"), &["COORDINATOR_LOAD"]);
+    assert_contains(&last_mark(&new), &["milena.search-from"]);
     new.kill();
     std::fs::remove_dir(&manifest).unwrap();
     std::fs::rename(&aside, &manifest).unwrap();
-    assert_eq!(finish_letters(&site.start("new", &SETTINGS)), "one,two,");
+    let new = site.start("new", &SETTINGS);
+    assert_eq!(finish_letters(&new), "one,two,");
+    assert!(!last_mark(&new).contains("milena.search-from"));
+}
+
+fn last_mark(node: &Process) -> String {
+    let marks = node.run("topic consume __milena_dead_letters --offset beginning --exit --json");
+    marks.lines().last().unwrap_or_default().to_owned()
+}
+
+#[test]
+fn an_unfinished_search_continues_after_a_restore_and_before_a_send_back() {
+    let (site, old) = with_letters();
+    let (headers, ts) = (["milena.sent-back", "dlq-0@0"], now_ms() - 3_600_000);
+    send(
+        &old,
+        "t --input json",
+        &json!({ "payload": "one", "ts": ts, "headers": headers }).to_string(),
+    );
+    old.run(&format!("{SEND_BACK} --search two"));
+    let mark = format!("{} 0=1", old.json("topic describe dlq")[0]["id"].as_str().unwrap());
+    let notes = "__milena_dead_letters -H milena.search-from=0 --key-delimiter =";
+    send(&old, notes, &mark);
+    let new = restore(&site, old, "new");
+    until("the search", || !new.run("topic dead-letters dlq").contains("one"));
+    // A mirror copies such a mark too, and nothing there searches as far back.
+    send(&new, notes, &mark);
+    assert_eq!(finish_letters(&new), "one,two,");
 }
 
 /// Starts a cluster whose letter `four` has the offset of one that was sent back, and then lost.

@@ -24,6 +24,7 @@ use milena_tier::{TierError, load_manifest};
 use tokio::time::timeout;
 
 use super::outputs::upload_topics;
+use super::restore_plan::has_unwritten_notes;
 use crate::broker::Broker;
 
 const READ_TIMEOUT: Duration = Duration::from_secs(5);
@@ -49,6 +50,10 @@ pub(super) async fn save(
     else {
         return Ok(first.is_some());
     };
+    // A second restore needs the notes that the bucket has.
+    if has_unwritten_notes(broker) {
+        return Ok(false);
+    }
     let Ok(Ok(notes)) = timeout(READ_TIMEOUT, read(broker, &image)).await else {
         warn!(topic = NOTES_TOPIC, "the backup waits until it can read this topic");
         return Ok(false);
@@ -84,13 +89,21 @@ pub(super) async fn copy(broker: &Broker, restore: &TopicRestore) -> Result<(), 
     let mut all = notes::read_all(&client, &notes::consumer_options()).await.map_err(describe)?;
     let (topic_id, mut copied) = (restore.topic.id, Sent::new());
     for (source_id, last_epoch) in ancestors(&image, restore) {
+        // Resent records name their letter's topic, so a search from the copy would find none.
+        let is_incomplete = all.get(&source_id).and_then(notes::search_from).is_some();
+        if let Some(topic) = image.topic_by_id(source_id).filter(|_| is_incomplete) {
+            let name = topic.name();
+            return Err(format!("{name} is still being searched for resent dead letters"));
+        }
         for (index, sent) in all.remove(&source_id).unwrap_or_default() {
             let manifest = load_manifest(&*store, TierPartition { topic_id, index }, None).await;
             let Some(manifest) = manifest.map_err(|error| error.to_string())? else { continue };
             // New letters get the offsets from the end of a copy on.
             let later = manifest.epochs.iter().find(|it| it.epoch > last_epoch);
             let end = later.map_or(manifest.end_offset, |it| it.start_offset);
-            copied.entry(index).or_default().add_below(&sent, end);
+            let own = copied.entry(index).or_default();
+            own.add_below(&sent, end);
+            own.search_from = own.search_from.into_iter().chain(sent.search_from).min();
         }
     }
     let records = Vec::from_iter(copied.iter().map(|(at, sent)| notes::note(topic_id, *at, sent)));
@@ -134,7 +147,8 @@ async fn read(broker: &Broker, image: &MetadataImage) -> Result<Vec<SavedOffset>
         for (partition, ranges) in sent {
             let range = |(first, end)| FinishedRange { first, end, dead_letter_count: 0 };
             let finished = FinishedRanges::pack(&mut ranges.iter().map(range));
-            let (group, metadata, offset) = (Text::default(), Text::default(), Offset::ZERO);
+            let metadata = ranges.search_from.map(|at| at.0.to_string()).unwrap_or_default().into();
+            let (group, offset) = (Text::default(), Offset::ZERO);
             saved.push(SavedOffset { group, topic_id, partition, offset, metadata, finished });
         }
     }

@@ -9,6 +9,9 @@
 //! |---|---|
 //! | `letter-search` | a time as of which the saved notes are complete; empty if there is none |
 //! | `letter-search.<topic id>` | empty; the topic has been searched |
+//!
+//! Backups and mirrors lack these keys, so the notes of a topic also carry that time until it is
+//! searched.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -17,7 +20,7 @@ use std::time::Duration;
 use futures_util::{StreamExt as _, stream};
 use milena_client::ClientError;
 use milena_client::client::Client;
-use milena_client::dead_letters::{DeadLetterTopic, notes, recovery};
+use milena_client::dead_letters::{DeadLetterTopic, SentRanges, notes, recovery};
 use milena_cluster::configs::broker_keys;
 use milena_cluster::configs::topic_keys::ERRORS_DEADLETTERQUEUE_GROUP_ENABLE;
 use milena_cluster::controller::ControllerDecision;
@@ -25,7 +28,7 @@ use milena_cluster::metadata::image::MetadataImage;
 use milena_cluster::metadata::private::BUCKET;
 use milena_cluster::tier::SavedOffset;
 use milena_protocol::codec::Text;
-use milena_protocol::ids::{Timestamp, Uuid};
+use milena_protocol::ids::{PartitionIndex, Timestamp, Uuid};
 use milena_protocol::metadata_record::MetadataRecord;
 use milena_runtime::jobs::{Failure, Job, JobError, JobSpec, Step};
 use milena_runtime::system::{blocking, private_file, tasks};
@@ -45,6 +48,10 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 fn is_searching(image: &MetadataImage) -> bool {
     BUCKET.text(image, SEARCH_KEY).is_some()
+}
+
+fn search_start(image: &MetadataImage) -> Option<Timestamp> {
+    BUCKET.text(image, SEARCH_KEY)?.parse().ok().map(Timestamp)
 }
 
 fn searched_key(topic_id: Uuid) -> String {
@@ -131,7 +138,7 @@ impl NoteRestore {
         let broker = &self.broker;
         if let Some(saved) = &self.saved {
             let client = connect(broker).await.map_err(|error| Failure::new(&error))?;
-            write_saved(&client, saved).await.map_err(|error| Failure::new(&error))?;
+            write_saved(broker, &client, saved).await.map_err(|error| Failure::new(&error))?;
             remove_plan(broker).await?;
             self.saved = None;
         }
@@ -153,7 +160,7 @@ async fn search(broker: &Broker) -> Result<(), JobError> {
     let noted = notes::read_all(client, &notes::consumer_options()).await;
     let noted = noted.map_err(|error| Failure::new(&error))?;
     let image = broker.metadata.image_owned();
-    let since = BUCKET.text(&image, SEARCH_KEY).and_then(|it| it.parse().ok()).map(Timestamp);
+    let since = search_start(&image);
     let mut searches = Vec::new();
     for (name, id) in letter_topics(broker, |id| noted.contains_key(&id)) {
         if !is_searched(&image, id) {
@@ -201,13 +208,28 @@ fn letter_topics(broker: &Broker, is_noted: impl Fn(Uuid) -> bool) -> BTreeMap<T
     topics.map(|it| (it.name().clone(), it.id())).collect()
 }
 
-async fn write_saved(client: &Client, saved: &[SavedOffset]) -> Result<(), ClientError> {
+async fn write_saved(
+    broker: &Broker,
+    client: &Client,
+    saved: &[SavedOffset],
+) -> Result<(), ClientError> {
     // If the notes' own topic is tiered, it can be ahead of the records.
     let mut all = notes::read_all(client, &notes::consumer_options()).await?;
     all.values_mut().flat_map(|sent| sent.values_mut()).for_each(|it| *it = Default::default());
     for note in saved {
-        let ranges = note.finished.iter().map(|it| (it.first, it.end)).collect();
+        let mut ranges: SentRanges = note.finished.iter().map(|it| (it.first, it.end)).collect();
+        ranges.search_from = note.metadata.parse().ok().map(Timestamp);
         all.entry(note.topic_id).or_default().insert(note.partition, ranges);
+    }
+    let since = search_start(&broker.metadata.image()).unwrap_or(Timestamp(0));
+    let mut searched = letter_topics(broker, |id| all.contains_key(&id));
+    // A single node may be unable to create the topic, which most clusters never need.
+    if all.is_empty() && !has_notes(&broker.metadata.image()) {
+        searched.clear();
+    }
+    for id in searched.into_values() {
+        let first = all.entry(id).or_default().entry(PartitionIndex(0)).or_default();
+        first.search_from = Some(first.search_from.map_or(since, |earlier| earlier.min(since)));
     }
     let mut records = Vec::new();
     for (id, sent) in &all {

@@ -3,7 +3,7 @@
 use std::io::ErrorKind;
 use std::path::Path;
 
-use milena_runtime::system::blocking_calls::check_may_block;
+use milena_runtime::system::blocking_calls::{check_may_block, off_worker};
 use milena_tier::backup::RestorePlan;
 
 use crate::broker::Broker;
@@ -18,6 +18,11 @@ pub(super) fn read_plan(path: &Path) -> Result<Option<RestorePlan>, String> {
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
         Err(error) => Err(about_file(path, &error)),
     }
+}
+
+/// Whether this node has yet to write the saved notes of dead letters.
+pub(super) fn has_unwritten_notes(broker: &Broker) -> bool {
+    off_worker(|| broker.config.metadata_log_dir.join(NOTES_FILE_NAME).exists())
 }
 
 pub(super) fn about_file(path: &Path, error: &std::io::Error) -> String {
