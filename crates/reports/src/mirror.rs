@@ -227,7 +227,7 @@ pub struct SourceCheck {
     /// The source's SCRAM users that have no password in this cluster. Passwords cannot be copied.
     pub users_without_password: Vec<String>,
     /// The link's rank in the preview, which the command must carry. `None` for a check of the
-    /// connection, and from release 0.6.0.
+    /// connection, and from the previous release.
     pub access_rank: Option<i64>,
     /// Only for [`CheckScope::Reversal`].
     pub reversal: Option<ReversalCheck>,

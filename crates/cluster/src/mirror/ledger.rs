@@ -43,7 +43,8 @@ pub struct Link {
     /// Whether it has reversed topics.
     pub is_reversal: bool,
     /// Above the ranks that the source's links from this cluster had when this one began to copy
-    /// ACLs or quotas, so the older of two opposite links has the lower. 0.6.0 stores a time.
+    /// ACLs or quotas, so the older of two opposite links has the lower. The previous release
+    /// stores a time.
     #[serde(rename = "copies_access_since")]
     pub access_rank: i64,
 }

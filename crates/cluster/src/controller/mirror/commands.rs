@@ -34,7 +34,7 @@ impl Controller {
         command: &MirrorCommand,
         context: CommandContext<'_>,
     ) -> ControllerDecision<Result<bool, ControllerError>> {
-        // Release 0.6.0 checks no rank, and orders links by time.
+        // The previous release checks no rank, and orders links by time.
         let rank = |checked: &Option<i64>| checked.unwrap_or(context.now.0);
         LedgerEdit::decide(self, context.now, |edit| {
             edit.forget_deleted_topics();
