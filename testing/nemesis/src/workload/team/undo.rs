@@ -97,8 +97,8 @@ async fn restore(
     verify: impl AsyncFnOnce() -> RunResult,
 ) -> RunResult {
     let restored = owner.context.cluster.administer(&["topic", "restore", source, "--as", target]);
-    if let Err(error) = restored {
-        eprintln!("a restore to {target} is incomplete: {error}");
-    }
-    verify().await
+    verify().await.inspect_err(|error| {
+        let command = restored.map_or_else(|it| it.to_string(), |_| "succeeded".to_owned());
+        eprintln!("a restore to {target} is incomplete: {error}; its command: {command}");
+    })
 }
