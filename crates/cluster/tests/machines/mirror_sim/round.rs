@@ -152,10 +152,15 @@ impl World {
             let removed = observation.outdated_notes.clone();
             self.regions[at].submit(LinkChange::NoteCopied { added: Vec::new(), removed });
         }
-        // A member that a round has seen may have a position that it has not committed.
+        let is_reversing = self.regions[at].entry(0).is_some_and(|it| it.reversed_epoch.is_some());
         for (id, group) in &mut self.regions[at].groups {
+            // A member that a round has seen may have a position that it has not committed.
             let seen = local.get(*id).filter(|it| it.has_members && !it.offsets.is_empty());
-            group.has_run |= seen.is_some();
+            // A reversal leaves a group to this cluster if the source has deleted it meanwhile.
+            let is_released = is_reversing
+                && !readings[&read_at].contains_key(id)
+                && observation.outdated_notes.iter().any(|note| note.ends_with(id));
+            group.has_run |= seen.is_some() || (is_released && !group.committed.is_empty());
         }
         self.pass_time(false)?;
         let ends = match self.has_bug(PlantedBug::EndsBeforeOffsets) {
