@@ -703,15 +703,17 @@ impl Consumer {
                 None
             }
             Some(ErrorCode::OFFSET_OUT_OF_RANGE) => {
+                let assigned = self.partitions.get_mut(&wanted.key)?;
+                // Retention can move the beginning between its lookup and the first fetch.
+                let is_unread = assigned.start == Start::Beginning && assigned.ends.is_none();
                 let start = match self.options.reset {
+                    _ if is_unread => Start::Beginning,
                     Reset::Beginning => Start::Beginning,
                     Reset::End => Start::Offset(wanted.offset),
                     Reset::Fail => return Some(error),
                 };
                 tracing::warn!(offset = %wanted.offset, ?start, %error, "resetting the position");
-                if let Some(assigned) = self.partitions.get_mut(&wanted.key) {
-                    assigned.reset_to(start);
-                }
+                assigned.reset_to(start);
                 None
             }
             Some(code) if code.is_retriable() => {

@@ -234,3 +234,19 @@ fn the_loss_of_returned_records_is_an_error_without_a_reset_policy() {
     let code = |end| diverge(Reset::Fail, end).1.err().and_then(|error| error.code());
     assert_eq!([6, 7].map(code), [Some(ErrorCode::OFFSET_OUT_OF_RANGE), None]);
 }
+
+#[test]
+fn the_beginning_is_looked_up_again_if_retention_moves_it_before_the_first_fetch() {
+    let is_error = |has_fetched: bool| {
+        let mut consumer = consumer();
+        consumer.options.reset = Reset::Fail;
+        consumer.assign("t", P0, Start::Beginning);
+        consumer.partitions.values_mut().for_each(|it| it.fetched = Some(Offset(5)));
+        if has_fetched {
+            consumer.handle_fetch(respond(1, &wanted(&consumer))).unwrap();
+        }
+        let error = Refused { code: ErrorCode::OFFSET_OUT_OF_RANGE, message: None }.of("a fetch");
+        consumer.recover_partition(&wanted(&consumer), error).is_some()
+    };
+    assert_eq!([false, true].map(is_error), [false, true]);
+}
