@@ -33,6 +33,9 @@ pub struct OffsetVersion {
     /// 0 for offsets that need no horizon, because they have come from the bucket.
     pub sequence: u64,
     pub read_at: Timestamp,
+    /// Differs from that of the version before if a share group has dropped unfinished jobs between
+    /// them. 0 if none has dropped any.
+    pub drops_digest: u32,
 }
 
 /// When offsets were read.
@@ -69,7 +72,8 @@ impl OffsetVersion {
     /// Stands for the one object that the previous release knows. A coordinator overwrites it until
     /// the upgrade is finished.
     pub fn unversioned(coordinator: PartitionIndex) -> Self {
-        Self { coordinator, epoch: LeaderEpoch::NONE, sequence: 0, read_at: Timestamp::NONE }
+        let (epoch, read_at) = (LeaderEpoch::NONE, Timestamp::NONE);
+        Self { coordinator, epoch, sequence: 0, read_at, drops_digest: 0 }
     }
 
     pub fn is_unversioned(&self) -> bool {
@@ -86,6 +90,7 @@ impl OffsetVersion {
     pub fn plan(
         reading: &OffsetReading,
         time: ReadingTime,
+        drops_digest: u32,
         newest: Option<(Self, bool)>,
     ) -> Option<Self> {
         let last_sequence = match newest {
@@ -102,6 +107,7 @@ impl OffsetVersion {
             epoch: reading.epoch,
             sequence: if time.is_restored { 0 } else { last_sequence.saturating_add(1) },
             read_at: time.at,
+            drops_digest,
         })
     }
 }

@@ -112,6 +112,26 @@ async fn a_damaged_version_is_reported_and_saved_again() {
 }
 
 #[tokio::test]
+async fn the_version_before_dropped_jobs_outlasts_its_neighbours() {
+    let (store, _) = saved().await;
+    let (folder, saver) = ((OWNER, GroupKind::Share), &mut OffsetSaver::default());
+    for minute in 1..=600 {
+        // The group finishes a job per minute, until a trim drops those from 50 to 1,000.
+        let (offset, drops) = if minute > 50 { (1000 + minute, "950") } else { (minute, "") };
+        let offsets = vec![SavedOffset { metadata: drops.into(), ..committed(offset).remove(0) }];
+        let (coordinator, epoch) = (PartitionIndex(3), LeaderEpoch(2));
+        let time = ReadingTime::after(Timestamp(minute * MINUTE), []);
+        let readings = [OffsetReading { coordinator, epoch, offsets }];
+        save_versions(&*store, folder, saver, &readings, time).await.unwrap();
+    }
+    note_complete(&*store, DAY).await;
+    thin(&*store, OWNER, DAY, &[]).await;
+    let ends = vec![Offset(1000); PARTITION.index.0 as usize + 1];
+    let offsets = load_topic_offsets(&*store, folder, PARTITION.topic_id, Timestamp(DAY), &ends);
+    assert_eq!(offsets.await.unwrap()[0].offset, Offset(50));
+}
+
+#[tokio::test]
 async fn two_days_of_versions_leave_one_day_with_gaps_of_an_eighth_of_their_age() {
     let (memory, _) = saved().await;
     let (store, saver) = (CountedStore::new(memory.clone()), &mut OffsetSaver::default());
