@@ -18,6 +18,7 @@ use serde::{Deserialize, Serialize};
 /// An operator's command.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
+#[expect(clippy::large_enum_variant, reason = "a request has only one")]
 pub enum Command {
     Balance(BalanceCommand),
     Ca(CaCommand),
