@@ -11,7 +11,7 @@ use super::versions::OffsetVersion;
 /// cluster needs can exceed them.
 const MAX_VERSIONS: usize = 256;
 const MAX_BYTES: u64 = 64 << 20;
-/// Of the versions before dropped jobs, the newest stay. `retention.bytes` can drop jobs constantly.
+/// How many versions before dropped jobs stay. `retention.bytes` can drop jobs constantly.
 const MAX_DROPS: usize = 64;
 /// How many gaps fit into a version's age. The first that keeps the limits applies.
 const DENSITIES: [i64; 4] = [8, 4, 2, 1];
