@@ -71,18 +71,13 @@ pub(super) async fn plan(
             )),
             (None, Some((reversed, known))) => {
                 let fence = ledger::fence(image, known.id());
-                match logs.plan_topic(link, (known, fence), reversed, &mut scope.cuts) {
-                    Ok(lines) => {
-                        scope.topics.insert(known.name().clone(), name.as_str().into());
-                        found.plan.extend(lines);
-                        names.insert(topic.mirror.clone());
-                        let keys =
-                            known.partitions().map(|it| TopicIdPartition::new(known.id(), it.0));
-                        fenced.extend(keys.filter(|_| reversed.is_fenced));
-                        found.wait = logs.outdated_leader(known).or(found.wait);
-                    }
-                    Err(why) => topic.problem = Some(why),
-                }
+                let lines = logs.plan_topic(link, (known, fence), reversed, &mut scope.cuts)?;
+                scope.topics.insert(known.name().clone(), name.as_str().into());
+                found.plan.extend(lines);
+                names.insert(topic.mirror.clone());
+                let keys = known.partitions().map(|it| TopicIdPartition::new(known.id(), it.0));
+                fenced.extend(keys.filter(|_| reversed.is_fenced));
+                found.wait = logs.outdated_leader(known).or(found.wait);
             }
         }
         topic.reversed.take_if(|_| topic.problem.is_some());
@@ -176,7 +171,8 @@ impl ComparedLogs {
         })
     }
 
-    /// Returns a topic's lines of the plan, and notes its cuts in `reversed` and `cuts`.
+    /// Returns a topic's lines of the plan, and notes its cuts in `reversed` and `cuts`. A missing
+    /// leader fails the whole reversal, which would otherwise succeed without this topic.
     fn plan_topic(
         &self,
         link: &LinkSettings,
@@ -199,10 +195,12 @@ impl ComparedLogs {
             let (there, here) =
                 (TopicPartition::new(name, index), TopicPartition::new(mirror, index));
             let find = |offsets: &Offsets, at: &TopicPartition| {
-                offsets
-                    .get(at)
-                    .copied()
-                    .ok_or_else(|| format!("partition {index} has no leader; try again"))
+                offsets.get(at).copied().ok_or_else(|| {
+                    format!(
+                        "{at} has no leader in one of the clusters; try again, or leave its topic \
+                         out with --exclude-topics"
+                    )
+                })
             };
             let ((their_start, epoch), (switch, _)) =
                 (find(&self.their_starts, &there)?, find(&self.switches, &there)?);

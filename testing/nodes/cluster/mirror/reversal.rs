@@ -2,6 +2,7 @@
 
 use milena_cluster::mirror::commands::MirrorCommand;
 use milena_cluster::mirror::ledger::ReadOnlyFence;
+use milena_cluster::mirror::settings::LinkSettings;
 use milena_harness::command::CommandLine;
 use milena_harness::process::broker::{delete_records, until};
 use milena_harness::process::cluster::{Cluster, FindBy};
@@ -10,7 +11,7 @@ use super::fixture::{
     COMPACTED, SETTINGS, has, log, mirrored, quarantined, start, stored, texts, until_equal, write,
     write_until,
 };
-use super::link::{Link, from};
+use super::link::{Link, NAME, from};
 
 /// A replica that only truncated would lack the value that its tail has superseded.
 #[test]
@@ -100,4 +101,27 @@ fn the_status_does_not_recommend_a_replica_that_has_only_a_part_of_the_tail() {
     old.until_in_sync("t", 3);
     until("the quarantine", || !quarantined(&old.nodes[0]).is_empty());
     old.assert_prints("mirror status dr", &[&expected]);
+}
+
+#[test]
+fn a_reversal_fails_rather_than_leave_out_a_topic_without_a_leader() {
+    let (old, mut new) = (start(1, &[]), Cluster::split(1, 2, FindBy::Voters, &SETTINGS));
+    new.until_live(&[2, 3]);
+    let settings = LinkSettings { replication_factor: Some(1), ..from(&old) };
+    for topic in ["t", "u"] {
+        old.create(topic, 1, 1, &[]);
+        write(&old, topic, "a=1");
+    }
+    let link = Link::create(&new, settings);
+    for (topic, broker) in [("t", 2), ("u", 3)] {
+        link.until_copied(topic, 1);
+        new.reassign(topic, &[broker]);
+        until("the move", || new.replicas(topic) == [[broker]]);
+    }
+    link.fail_over("u");
+    new.node(3).stop();
+    new.until_live(&[2]);
+    let line = format!("mirror reverse {NAME} --from {} --yes", new.node(2).address());
+    old.assert_fails(&line, &["u-0 has no leader", "--exclude-topics"]);
+    old.assert_prints(&format!("{line} --exclude-topics u"), &["is reversed: 1 topic"]);
 }
