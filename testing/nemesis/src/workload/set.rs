@@ -102,6 +102,7 @@ impl Workloads {
         let errors: Vec<_> = self.0.iter_mut().map(stop).collect();
         let mut verdicts = Vec::new();
         for (mut entry, error) in self.0.into_iter().zip(errors) {
+            eprintln!("checking {}", entry.name);
             let finished = match entry.progress {
                 Some(_) => entry.workload.finish(context, deployment),
                 None => {

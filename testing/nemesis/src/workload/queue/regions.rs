@@ -56,7 +56,10 @@ impl Regions {
         (self.home, self.standby) = (new.clone(), Some(old.clone()));
         self.switches += 1;
         self.clients = self.queue.start(&new, &mut self.random)?;
-        insist(&old, &format!("mirror reverse {} {} --yes", self.link(), origin(&new)))?;
+        let said = insist(&old, &format!("mirror reverse {} {} --yes", self.link(), origin(&new)))?;
+        if said.contains("Not copied") {
+            return Err(format!("a reversal has left out topics: {said}").into());
+        }
         insist(&old, &format!("mirror status {} --wait --timeout 1m", self.link()))?;
         insist(&new, &format!("mirror delete {old_link} --yes"))?;
         self.queue.recorder.count(SWITCHES, 1);
@@ -113,7 +116,7 @@ fn origin(source: &ClusterAccess) -> String {
     format!("--from {} --source-config {name}", source.bootstrap())
 }
 
-fn insist(cluster: &ClusterAccess, line: &str) -> RunResult {
+fn insist(cluster: &ClusterAccess, line: &str) -> RunResult<String> {
     let words: Vec<&str> = line.split(' ').collect();
-    retry(&format!("run `milena {line}`"), || Ok(cluster.administer(&words)?)).map(drop)
+    retry(&format!("run `milena {line}`"), || Ok(cluster.administer(&words)?))
 }
