@@ -25,9 +25,7 @@ use tokio::time::Instant;
 
 use crate::broker::Broker;
 use crate::request_steps::resolve::{self, TopicKey};
-use crate::services::backup::removals::{
-    await_upload, lacks_upload, removes_jobs, save_progress, upload_wait,
-};
+use crate::services::backup::removals::{await_upload, lacks_upload, upload_wait};
 
 pub async fn handle(
     broker: Arc<Broker>,
@@ -125,7 +123,7 @@ async fn delete(
     mut trims: Vec<Trim>,
     deadline: Instant,
 ) -> Vec<Trim> {
-    let mut directories = BTreeMap::<_, (Vec<usize>, Vec<(Arc<Partition>, Offset)>)>::new();
+    let mut directories = BTreeMap::<_, (Vec<usize>, Vec<_>)>::new();
     for (index, trim) in trims.iter_mut().enumerate() {
         let Ok((partition, offset)) = trim.clone() else { continue };
         if !await_upload(broker, &partition, offset, deadline).await {
@@ -137,9 +135,6 @@ async fn delete(
         let (indexes, together) = directories.entry(partition.directory_id()).or_default();
         indexes.push(index);
         together.push((partition, offset));
-    }
-    if directories.values().any(|it| it.1.iter().any(|it| removes_jobs(broker, &it.0, it.1))) {
-        save_progress(broker, deadline).await;
     }
     // The new starts are written to disk, and audited even if the client disconnects.
     let tasks = Vec::from_iter(directories.into_iter().map(|(directory, (indexes, together))| {

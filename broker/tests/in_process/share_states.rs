@@ -121,6 +121,7 @@ fn accepted(offset: i64) -> ShareStateChange {
         delivery_complete_count: None,
         batches: vec![batch],
         losses: Vec::new(),
+        removals: None,
     }
 }
 

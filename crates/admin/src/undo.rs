@@ -189,8 +189,8 @@ impl RestorePlan {
         }
         if preview.has_dropped_jobs {
             warnings.push(
-                "the removal has dropped unfinished jobs, which return; removed jobs that were \
-                 finished or copied to their target shortly before it can run again with them"
+                "the removal has dropped unfinished jobs, which return; those that were in \
+                 progress at that moment can run again"
                     .to_owned(),
             );
         }

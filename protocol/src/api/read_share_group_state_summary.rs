@@ -62,6 +62,8 @@ message! {
         finished_digest: i64 [0.., tag 10030, default -1],
         /// Empty if they exceed `max_ranges_bytes`.
         finished_ranges: Bytes [0.., tag 10031],
+        /// The deleted jobs that an undo gives back. Empty if they exceed `max_ranges_bytes`.
+        dropped_ranges: Bytes [0.., tag 10032],
         /// Whether the log had reached the start offset in the leader epoch.
         is_start_reached: bool [0.., tag 10050],
         losses: Vec<ShareLoss> [0.., tag 10051],

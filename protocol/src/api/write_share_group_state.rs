@@ -35,6 +35,10 @@ message! {
         state_batches: Vec<WriteShareGroupStateBatch> [0..],
         /// Each replaces the stored one of its kind.
         losses: Vec<ShareLoss> [0.., tag 10000],
+        /// With `undo_ms`, the partition's log start offset.
+        log_start_offset: Offset [0.., tag 10001, default Offset::ZERO],
+        /// For how long the topic's removals can be undone, or 0.
+        undo_ms: i64 [0.., tag 10002],
     }
 
     /// The state of a range of records.

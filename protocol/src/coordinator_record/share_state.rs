@@ -1,5 +1,7 @@
 //! Records of `__share_group_state` (KIP-932).
 
+use bytes::Bytes;
+
 use crate::codec::Text;
 use crate::ids::{LeaderEpoch, Offset, PartitionIndex, Timestamp, Uuid};
 use crate::message;
@@ -75,6 +77,11 @@ message! {
         state_batches: Vec<ShareUpdateStateBatch> [0..],
         /// Each replaces the earlier one of its kind. Only Milena knows this field.
         losses: Vec<ShareLoss> [0.., tag 10001],
+        /// The deleted jobs that an undo gives back, as packed ranges. Unless null, they replace
+        /// the earlier ones, and the record changes nothing else. Only Milena knows this field.
+        dropped_ranges: Option<Bytes> [0.., nullable 0.., tag 10002],
+        /// When none of those can be restored any more. Only Milena knows this field.
+        dropped_until: Timestamp [0.., tag 10003, default Timestamp::NONE],
     }
 
     /// The state of a range of records.

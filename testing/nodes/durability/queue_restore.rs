@@ -84,6 +84,19 @@ fn a_restored_group_starts_at_the_beginning_of_an_added_partition() {
 }
 
 #[test]
+fn the_undo_of_two_trims_returns_only_the_dropped_job() {
+    let (_site, node) = start();
+    node.run("group seek workers --share --topic t --to 0");
+    send(&node, "t", "dropped");
+    node.run("topic trim t --all --yes");
+    continue_work(&node, "t");
+    node.run("topic trim t --all --yes");
+    node.run("topic restore t --as u");
+    accept(&node, "u", &["dropped"]);
+    continue_work(&node, "u");
+}
+
+#[test]
 fn a_seek_in_another_partition_does_not_skip_an_added_one() {
     let (_site, node) = start();
     add_partition_without_workers(&node);

@@ -56,6 +56,7 @@ fn complete(first: i64, last: i64, state: DeliveryState) -> ShareStateChange {
         delivery_complete_count: Some(3),
         batches: vec![StateBatch { first, last, state, delivery_count: 1, failed_at: None }],
         losses: Vec::new(),
+        removals: None,
     }
 }
 

@@ -149,7 +149,15 @@ async fn read(broker: &Broker, image: &MetadataImage) -> Result<Vec<SavedOffset>
             let finished = FinishedRanges::pack(&mut ranges.iter().map(range));
             let metadata = ranges.search_from.map(|at| at.0.to_string()).unwrap_or_default().into();
             let (group, offset) = (Text::default(), Offset::ZERO);
-            saved.push(SavedOffset { group, topic_id, partition, offset, metadata, finished });
+            saved.push(SavedOffset {
+                group,
+                topic_id,
+                partition,
+                offset,
+                metadata,
+                finished,
+                ..SavedOffset::default()
+            });
         }
     }
     Ok(saved)

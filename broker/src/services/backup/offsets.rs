@@ -8,8 +8,7 @@ use milena_cluster::finished_ranges::FinishedRanges;
 use milena_cluster::metadata::image::MetadataImage;
 use milena_cluster::tier::{BucketOwner, SavedOffset};
 use milena_coordinators::group::{GroupRequest, Reply};
-use milena_coordinators::share::partition::DropReason;
-use milena_coordinators::share::state::{SharePartitionKey, ShareState};
+use milena_coordinators::share::state::SharePartitionKey;
 use milena_protocol::api::offset_fetch::OffsetFetchRequestGroup;
 use milena_protocol::codec::Text;
 use milena_protocol::ids::{LeaderEpoch, Offset, PartitionIndex, Timestamp};
@@ -195,7 +194,7 @@ async fn committed_offsets(
                 partition: partition.partition_index,
                 offset: partition.committed_offset,
                 metadata: partition.metadata.unwrap_or_default(),
-                finished: FinishedRanges::default(),
+                ..SavedOffset::default()
             }));
         }
         milena_runtime::system::tasks::yield_now().await;
@@ -203,15 +202,8 @@ async fn committed_offsets(
     Some(offsets)
 }
 
-/// Returns a text that changes whenever a removal or a seek passes unfinished jobs.
-fn passed_jobs(state: &ShareState) -> Text {
-    let kinds = [DropReason::Deleted, DropReason::Seek].map(|reason| reason as i8);
-    let losses = kinds.iter().filter_map(|kind| state.losses.iter().find(|it| it.kind == *kind));
-    String::from_iter(losses.map(|it| format!("{}@{} ", it.value, it.at.0))).into()
-}
-
-/// For each share group, the first offsets whose delivery is not complete, and what it has finished
-/// beyond them.
+/// For each share group, the first offsets whose delivery is not complete, what it has finished
+/// beyond them, and what it has dropped before them.
 async fn share_start_offsets(
     broker: &Broker,
     image: &MetadataImage,
@@ -232,15 +224,14 @@ async fn share_start_offsets(
                 let key = SharePartitionKey { group: group.clone(), topic_id, partition };
                 let state = broker.share.states.read_finished(&key, ALL_RANGES).await.ok()?;
                 let Some(offset) = state.start else { continue };
-                let (group, metadata, finished) =
-                    (key.group, passed_jobs(&state), state.finished.unwrap_or_default());
                 offsets.push(SavedOffset {
-                    group,
+                    group: key.group,
                     topic_id,
                     partition,
                     offset,
-                    metadata,
-                    finished,
+                    metadata: Text::default(),
+                    finished: state.finished.unwrap_or_default(),
+                    dropped: FinishedRanges::from_packed(state.dropped),
                 });
             }
         }

@@ -6,13 +6,12 @@ use std::pin::pin;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use milena_cluster::configs::queues::queue_groups;
 use milena_cluster::configs::{RemovalUndo, topic_keys};
 use milena_cluster::metadata::image::MetadataImage;
 use milena_protocol::codec::Text;
 use milena_protocol::ids::{Offset, Uuid};
 use milena_replication::replicas::partition::Partition;
-use tokio::time::{Instant, sleep, timeout, timeout_at};
+use tokio::time::{Instant, sleep, timeout};
 
 use super::flush::flush_everywhere;
 use super::offsets::save_everywhere;
@@ -140,19 +139,6 @@ pub fn lacks_upload(broker: &Broker, partition: &Partition, end: Offset) -> bool
     (offsets.log_start_offset.plus(1)..=offsets.high_watermark).contains(&end)
         && reader.uploaded_end() < Some(end)
         && RemovalUndo::uploads_first(&broker.resolver(&image), partition.topic())
-}
-
-/// Whether the undo of a trim up to `end` needs to know which jobs are finished now.
-pub fn removes_jobs(broker: &Broker, partition: &Partition, end: Offset) -> bool {
-    let image = broker.metadata.image();
-    end > partition.reader().offsets().log_start_offset
-        && queue_groups(&image, partition.topic()).next().is_some()
-        && RemovalUndo::uploads_first(&broker.resolver(&image), partition.topic())
-}
-
-/// Saves the progress of queues before a trim. If that fails, an undo takes an earlier version.
-pub async fn save_progress(broker: &Broker, deadline: Instant) {
-    let _ = timeout_at(deadline, Box::pin(save_everywhere(broker))).await;
 }
 
 /// Waits until a trim up to `end` can be undone, and returns whether it can. The caller has begun

@@ -205,7 +205,7 @@ async fn list(
         let ends = find_removed_ends(&**store, preview, id, &BTreeMap::new()).await?;
         let saved = load_topic_offsets(&**store, (owner, GroupKind::Share), id, deleted_at, &ends);
         preview.has_dropped_jobs =
-            saved.await?.iter().any(|it| it.group == SCHEDULE_GROUP && !it.metadata.is_empty());
+            saved.await?.iter().any(|it| it.group == SCHEDULE_GROUP && it.has_dropped_jobs());
     }
     let mut found = Vec::new();
     for kind in GroupKind::ALL {
@@ -222,8 +222,7 @@ async fn list(
             found.extend(last.into_iter().map(|it| (kind, unstarted(it))));
         }
         let offsets = load_topic_offsets(&**store, folder, topic_id, as_of, &removed_ends).await?;
-        preview.has_dropped_jobs |=
-            kind == GroupKind::Share && offsets.iter().any(|it| !it.metadata.is_empty());
+        preview.has_dropped_jobs |= offsets.iter().any(SavedOffset::has_dropped_jobs);
         found.extend(offsets.into_iter().map(|saved| (kind, saved)));
     }
     for (kind, saved) in found {

@@ -3,13 +3,15 @@
 use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
 
-use milena_cluster::configs::{ConfigResolver, StaticValues};
+use milena_cluster::configs::{ConfigResolver, RemovalUndo, StaticValues};
 use milena_cluster::metadata::image::MetadataImage;
 use milena_cluster::time::ClockReading;
 use milena_coordinators::group::Setback;
 use milena_coordinators::losses::SETBACK;
 use milena_coordinators::share::partition::ShareSettings;
-use milena_coordinators::share::state::{SharePartitionKey, ShareStateChange, ShareStateSummary};
+use milena_coordinators::share::state::{
+    RemovalWindow, SharePartitionKey, ShareStateChange, ShareStateSummary,
+};
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{NodeId, Offset};
 use milena_protocol::partition::TopicPartition;
@@ -60,8 +62,17 @@ impl ShareContext {
         if let Some(end) = change.batches.last().map(|batch| batch.span().end).max(change.start) {
             partition.sync_below(end.min(partition.reader().offsets().log_end_offset)).await?;
         }
-        let losses = self.drops.losses(key);
-        self.states.write(key, ShareStateChange { losses, ..change }).await
+        let (losses, removals) = (self.drops.losses(key), self.removal_window(partition));
+        self.states.write(key, ShareStateChange { losses, removals, ..change }).await
+    }
+
+    fn removal_window(&self, partition: &Partition) -> Option<RemovalWindow> {
+        let image = self.metadata.image();
+        let RemovalUndo::Kept(undo_ms) = RemovalUndo::of(&self.resolver(&image), partition.topic())
+        else {
+            return None;
+        };
+        Some(RemovalWindow { log_start: partition.reader().offsets().log_start_offset, undo_ms })
     }
 
     /// Reads the summary of a share partition that this broker leads, and reports its losses.

@@ -148,6 +148,7 @@ async fn begin_group(
         delivery_complete_count: Some(0),
         batches: Vec::new(),
         losses: Vec::new(),
+        removals: None,
     };
     mark.apply(&change);
     context.store(key, partition, change).await?;

@@ -65,6 +65,7 @@ pub fn with_added_partitions(saved: &[SavedOffset], image: &MetadataImage) -> Ve
             partition: PartitionIndex(index),
             offset: Offset::ZERO,
             finished: FinishedRanges::default(),
+            dropped: FinishedRanges::default(),
             ..last.clone()
         }));
     }

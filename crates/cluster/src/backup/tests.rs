@@ -74,7 +74,6 @@ fn large_versions_are_thinned_down_to_those_that_a_restore_needs() {
         epoch: LeaderEpoch(0),
         sequence: minute,
         read_at: Timestamp(minute as i64 * 60_000),
-        drops_digest: 0,
     };
     let now = version(100).read_at;
     let retention = VersionRetention { now, grace_ms: i64::MAX, deletions: Vec::new() };

@@ -11,8 +11,6 @@ use super::versions::OffsetVersion;
 /// cluster needs can exceed them.
 const MAX_VERSIONS: usize = 256;
 const MAX_BYTES: u64 = 64 << 20;
-/// How many versions before dropped jobs stay. `retention.bytes` can drop jobs constantly.
-const MAX_DROPS: usize = 64;
 /// How many gaps fit into a version's age. The first that keeps the limits applies.
 const DENSITIES: [i64; 4] = [8, 4, 2, 1];
 
@@ -44,20 +42,13 @@ impl VersionRetention {
         let is_needed = |index: usize| {
             Some(index) == restorable || index == pending || index + 1 == versions.len()
         };
-        // Only the last version before a drop tells the dropped jobs from the finished ones.
-        let precedes_drop =
-            |index: &usize| versions[*index].0.drops_digest != versions[index + 1].0.drops_digest;
-        let earlier = (0..versions.len().saturating_sub(1)).rev();
-        let before_drops = Vec::from_iter(earlier.filter(precedes_drop).take(MAX_DROPS));
         let is_kept = |index: usize, density: Option<i64>| {
             is_needed(index)
                 || density.is_some_and(|density| {
                     let is_current =
                         index >= pending || !self.has_expired(versions[index + 1].0.read_at);
-                    let precedes_removal = (is_current && before_drops.contains(&index))
-                        || self.precedes_deletion(&versions[index..]);
                     (is_current && self.ends_gap(&versions[index..], density))
-                        || (density > 1 && precedes_removal)
+                        || (density > 1 && self.precedes_deletion(&versions[index..]))
                 })
         };
         let fits = |density: &i64| {

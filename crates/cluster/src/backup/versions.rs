@@ -33,9 +33,6 @@ pub struct OffsetVersion {
     /// 0 for offsets that need no horizon, because they have come from the bucket.
     pub sequence: u64,
     pub read_at: Timestamp,
-    /// Differs from that of the version before if a share group has dropped unfinished jobs between
-    /// them. 0 if none has dropped any.
-    pub drops_digest: u32,
 }
 
 /// When offsets were read.
@@ -72,8 +69,7 @@ impl OffsetVersion {
     /// Stands for the one object that the previous release knows. A coordinator overwrites it until
     /// the upgrade is finished.
     pub fn unversioned(coordinator: PartitionIndex) -> Self {
-        let (epoch, read_at) = (LeaderEpoch::NONE, Timestamp::NONE);
-        Self { coordinator, epoch, sequence: 0, read_at, drops_digest: 0 }
+        Self { coordinator, epoch: LeaderEpoch::NONE, sequence: 0, read_at: Timestamp::NONE }
     }
 
     pub fn is_unversioned(&self) -> bool {
@@ -90,7 +86,6 @@ impl OffsetVersion {
     pub fn plan(
         reading: &OffsetReading,
         time: ReadingTime,
-        drops_digest: u32,
         newest: Option<(Self, bool)>,
     ) -> Option<Self> {
         let last_sequence = match newest {
@@ -107,7 +102,6 @@ impl OffsetVersion {
             epoch: reading.epoch,
             sequence: if time.is_restored { 0 } else { last_sequence.saturating_add(1) },
             read_at: time.at,
-            drops_digest,
         })
     }
 }

@@ -45,17 +45,18 @@ pub struct SavedCluster {
     pub metadata: SavedMetadata,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct SavedOffset {
     pub group: Text,
     pub topic_id: Uuid,
     pub partition: PartitionIndex,
     pub offset: Offset,
-    /// The text that the consumer committed with it. That of a share group changes whenever its
-    /// offset passes unfinished jobs, and is empty until then.
+    /// The text that the consumer committed with it.
     pub metadata: Text,
     /// What a share group has finished beyond the offset.
     pub finished: FinishedRanges,
+    /// The jobs below the offset that were deleted before the share group finished them.
+    pub dropped: FinishedRanges,
 }
 
 impl SavedOffset {
@@ -63,6 +64,10 @@ impl SavedOffset {
     /// that were sent back, as its finished ranges.
     pub fn is_letter_note(&self) -> bool {
         self.group.is_empty()
+    }
+
+    pub fn has_dropped_jobs(&self) -> bool {
+        !self.dropped.packed.is_empty()
     }
 
     /// The finished ranges, and the records below the offset.

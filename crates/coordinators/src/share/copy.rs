@@ -70,6 +70,7 @@ impl ShareState {
                 delivery_complete_count: i32::try_from(count).ok(),
                 batches,
                 losses: Vec::new(),
+                removals: None,
             })
         })
     }

@@ -4,6 +4,7 @@
 use std::fmt;
 use std::ops::Range;
 
+use bytes::Bytes;
 use milena_cluster::finished_ranges::FinishedRanges;
 use milena_cluster::metadata::image::MetadataImage;
 use milena_protocol::api::describe_share_group_offsets::WaitingRecords;
@@ -138,6 +139,9 @@ pub struct ShareState {
     pub retries: Option<WaitingRecords>,
     /// Only a reading for a mirror or a backup has them, in place of the batches.
     pub finished: Option<FinishedRanges>,
+    /// The packed ranges of the deleted jobs that the start has passed unfinished, while an undo
+    /// can bring them back. Only a reading with `finished` has them.
+    pub dropped: Bytes,
     /// At most one of each kind. A reset keeps them. Of the responses, only a summary has them.
     pub losses: Vec<ShareLoss>,
 }
@@ -153,6 +157,7 @@ impl ShareState {
         batches: Vec::new(),
         retries: None,
         finished: None,
+        dropped: Bytes::new(),
         losses: Vec::new(),
     };
 
@@ -165,6 +170,7 @@ impl ShareState {
             delivery_complete_count: self.delivery_complete_count,
             batches,
             losses: Vec::new(),
+            removals: None,
         }
     }
 
@@ -239,4 +245,13 @@ pub struct ShareStateChange {
     pub batches: Vec<StateBatch>,
     /// Each replaces the stored one of its kind.
     pub losses: Vec<ShareLoss>,
+    /// From the leader, if the topic's removals can be undone. It is not stored.
+    pub removals: Option<RemovalWindow>,
+}
+
+/// What a partition has removed, and for how long that can be undone.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct RemovalWindow {
+    pub log_start: Offset,
+    pub undo_ms: i64,
 }

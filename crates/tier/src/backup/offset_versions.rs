@@ -2,7 +2,7 @@
 //!
 //! | key | content |
 //! |---|---|
-//! | `<offsets folder>/versions/<coordinator>.<epoch>.<sequence>.<time>[.<drops>]` | one version |
+//! | `<offsets folder>/versions/<coordinator>.<epoch>.<sequence>.<time>` | one version |
 //! | `<offsets folder>/<coordinator>` | the newest offsets, until the upgrade is finished |
 //! | `cluster/horizons/<owner>` | the [`Horizon`] that was last found |
 
@@ -12,7 +12,6 @@ use milena_cluster::backup::{
 };
 use milena_cluster::tier::{BucketOwner, SavedOffset};
 use milena_protocol::ids::{LeaderEpoch, PartitionIndex, Timestamp};
-use milena_protocol::record::batch::crc32c;
 
 use super::checkpoints::load_checkpoints;
 use super::metadata::{load_cluster, unless_missing};
@@ -29,12 +28,11 @@ const VERSIONS: &str = "versions";
 pub(super) type Versions = Vec<(OffsetVersion, u64)>;
 
 pub(super) fn version_key(folder: &str, version: OffsetVersion) -> String {
-    let OffsetVersion { coordinator, epoch, sequence, read_at, drops_digest } = version;
-    let drops = if drops_digest == 0 { String::new() } else { format!(".{drops_digest}") };
+    let OffsetVersion { coordinator, epoch, sequence, read_at } = version;
     match version.is_unversioned() {
         true => format!("{folder}/{coordinator}"),
         false => format!(
-            "{folder}/{VERSIONS}/{coordinator}.{:010}.{sequence:010}.{}{drops}",
+            "{folder}/{VERSIONS}/{coordinator}.{:010}.{sequence:010}.{}",
             epoch.0, read_at.0
         ),
     }
@@ -46,12 +44,11 @@ fn parse_version(name: &str) -> Option<OffsetVersion> {
         [coordinator] => {
             Some(OffsetVersion::unversioned(PartitionIndex(coordinator.parse().ok()?)))
         }
-        [coordinator, epoch, sequence, read_at, ref drops @ ..] => Some(OffsetVersion {
+        [coordinator, epoch, sequence, read_at] => Some(OffsetVersion {
             coordinator: PartitionIndex(coordinator.parse().ok()?),
             epoch: LeaderEpoch(epoch.parse().ok()?),
             sequence: sequence.parse().ok()?,
             read_at: Timestamp(read_at.parse().ok()?),
-            drops_digest: drops.first().map_or(Some(0), |it| it.parse().ok())?,
         }),
         _ => None,
     }
@@ -150,8 +147,7 @@ pub async fn save_versions(
                 newest = Some((version, is_equal));
             }
         }
-        let drops = if kind == GroupKind::Share { drops_digest(&reading.offsets) } else { 0 };
-        let planned = OffsetVersion::plan(reading, time, drops, newest);
+        let planned = OffsetVersion::plan(reading, time, newest);
         if let Some(version) = planned {
             let parts = vec![backup::encode_offsets(reading.epoch, &reading.offsets)];
             store.put(&version_key(&folder, version), parts, Condition::Always).await?;
@@ -159,12 +155,6 @@ pub async fn save_versions(
         saver.note_saved(reading, planned.or(newest.map(|(version, _)| version)));
     }
     Ok(())
-}
-
-/// Sums up the texts with which share groups note their dropped jobs, in any order.
-fn drops_digest(offsets: &[SavedOffset]) -> u32 {
-    let texts = offsets.iter().filter(|it| !it.metadata.is_empty());
-    texts.map(|it| crc32c(it.metadata.as_bytes())).fold(0, u32::wrapping_add)
 }
 
 fn horizon_key(owner: BucketOwner) -> String {

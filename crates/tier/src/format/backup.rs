@@ -103,9 +103,13 @@ pub(crate) fn encode_offsets(epoch: LeaderEpoch, offsets: &[SavedOffset]) -> Byt
             out.put_i64(saved.offset.0);
             put_text(out, &saved.metadata);
         });
-        // Most objects have no finished ranges, and end here.
-        if offsets.iter().any(|saved| !saved.finished.packed.is_empty()) {
+        // Most objects have no ranges, and end here.
+        let has_dropped = offsets.iter().any(SavedOffset::has_dropped_jobs);
+        if has_dropped || offsets.iter().any(|saved| !saved.finished.packed.is_empty()) {
             offsets.iter().for_each(|saved| put_bytes(out, &saved.finished.packed));
+        }
+        if has_dropped {
+            offsets.iter().for_each(|saved| put_bytes(out, &saved.dropped.packed));
         }
     })
 }
@@ -123,12 +127,17 @@ pub(crate) fn decode_offsets(
                 partition: PartitionIndex(fields.i32()?),
                 offset: fields.offset()?,
                 metadata: read_text(fields)?,
-                finished: FinishedRanges::default(),
+                ..SavedOffset::default()
             })
         })?;
         if !fields.0.is_empty() {
             for saved in &mut offsets {
                 saved.finished = FinishedRanges::from_packed(bytes.slice_ref(fields.bytes()?));
+            }
+        }
+        if !fields.0.is_empty() {
+            for saved in &mut offsets {
+                saved.dropped = FinishedRanges::from_packed(bytes.slice_ref(fields.bytes()?));
             }
         }
         Some((epoch, offsets))

@@ -70,6 +70,7 @@ fn plan() -> RestorePlan {
         offset: Offset(2),
         metadata: "m".into(),
         finished: FinishedRanges::from_packed(vec![3, 1, 0].into()),
+        dropped: FinishedRanges::from_packed(vec![0, 1, 0].into()),
     }];
     let cluster = SavedCluster { owner: OWNER, metadata, ..SavedCluster::default() };
     RestorePlan { cluster, share_offsets: offsets.clone(), offsets, noted_at: None }

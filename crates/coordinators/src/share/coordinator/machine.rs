@@ -19,6 +19,8 @@ use milena_cluster::coordinator::{
 };
 use milena_cluster::finished_ranges::FinishedRanges;
 use milena_cluster::metadata::image::MetadataImage;
+use milena_cluster::mirror::ledger;
+use milena_cluster::tier::BucketOwner;
 use milena_cluster::time::{ClockReading, MonotonicTime};
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{LeaderEpoch, Offset, PartitionIndex, Timestamp};
@@ -107,7 +109,13 @@ impl ShareCoordinator {
             ShareStateOperation::Initialize(start) => {
                 // A later leader can then tell whether its log has lost records before the start.
                 let epoch = start.start.and(partition).map_or(LeaderEpoch(0), |it| it.leader_epoch);
-                outputs.extend(initialize(&key, stored, start, epoch, now)?.map(append));
+                let reset = initialize(&key, stored, start, epoch, now)?;
+                if let Some((stored, start)) = stored.zip(start.start)
+                    && self.may_undo_seek(&key)
+                {
+                    outputs.extend(stored.drops_of_seek(&key, start).map(append_first));
+                }
+                outputs.extend(reset.map(append));
             }
             ShareStateOperation::Summary => {
                 return Ok(stored.map_or(ShareState::ABSENT, |it| it.summarize(backoff(), now)));
@@ -143,6 +151,7 @@ impl ShareCoordinator {
         if change.state_epoch < state.state_epoch {
             return Err(ErrorCode::FENCED_STATE_EPOCH);
         }
+        outputs.extend(stored.drops_of_write(key, &change, now).map(append_first));
         let stores_losses = !self.metadata.admits_kafka();
         change.losses.retain(|loss| stores_losses && !state.losses.contains(loss));
         let is_snapshot_due = stored.is_snapshot_smaller(change.batches.len())
@@ -161,13 +170,20 @@ impl ShareCoordinator {
         Ok(())
     }
 
+    /// Whether an undo may give back the jobs that a seek passes. A link passes finished ones.
+    fn may_undo_seek(&self, key: &SharePartitionKey) -> bool {
+        self.metadata.is_upgrade_finished()
+            && BucketOwner::of(&self.metadata).is_some()
+            && !ledger::topic(&self.metadata, key.topic_id).is_some_and(|it| it.is_mirror())
+    }
+
     fn may_snapshot(&self, stored: &StoredState) -> bool {
         !self.metadata.admits_kafka() || !stored.needs_parts()
     }
 
     /// The first record that is still needed.
     fn first_record(&self) -> Offset {
-        self.states.values().map(|stored| stored.first_record).min().unwrap_or(self.log_end)
+        self.states.values().map(|stored| stored.first_record()).min().unwrap_or(self.log_end)
     }
 
     /// The share partitions whose topics are deleted.
@@ -195,9 +211,10 @@ impl ShareCoordinator {
         let is_long = records > needed.saturating_mul(2).saturating_add(SPARE_RECORDS);
         // No record can be deleted from here on, so a snapshot of a later state would free nothing.
         let pinning = self.states.values().filter(|stored| !self.may_snapshot(stored));
-        let pinned_from = pinning.map(|stored| stored.first_record).min().unwrap_or(self.log_end);
-        for (key, stored) in self.states.iter().filter(|(_, it)| it.first_record < pinned_from) {
-            let is_old = is_long && stored.first_record < first.plus(records / 2);
+        let pinned_from = pinning.map(|stored| stored.first_record()).min().unwrap_or(self.log_end);
+        for (key, stored) in self.states.iter().filter(|(_, it)| it.first_record() < pinned_from) {
+            let is_old = is_long && stored.first_record() < first.plus(records / 2);
+            outputs.extend(is_old.then(|| stored.renewed_drops(key)).flatten().map(append));
             if is_old || stored.has_large_updates() {
                 append_snapshot(stored.snapshot(key, now, &self.metadata), outputs);
             }
@@ -216,6 +233,12 @@ impl ShareCoordinator {
                 let new = || StoredState::new(record.offset, snapshot.epoch);
                 let stored = self.states.entry(key.clone()).or_insert_with(new);
                 stored.replay_snapshot(record.offset, snapshot, written_at);
+                self.held_bytes += stored.held_bytes(&key);
+            }
+            ShareStateEvent::Dropped(jobs) => {
+                let new = || StoredState::new(record.offset, 0);
+                let stored = self.states.entry(key.clone()).or_insert_with(new);
+                stored.replay_dropped(record.offset, jobs);
                 self.held_bytes += stored.held_bytes(&key);
             }
             ShareStateEvent::Update(epoch, change) => {
@@ -272,6 +295,11 @@ fn fence(
 
 fn append<A, E>(record: CoordinatorRecord) -> CoordinatorOutput<A, E> {
     append_or(OnFailure::Reject, record)
+}
+
+/// For a record without which the next must not be appended.
+fn append_first<A, E>(record: CoordinatorRecord) -> CoordinatorOutput<A, E> {
+    append_or(OnFailure::Rebuild, record)
 }
 
 fn append_or<A, E>(on_failure: OnFailure, record: CoordinatorRecord) -> CoordinatorOutput<A, E> {
@@ -388,7 +416,7 @@ impl CoordinatorMachine for ShareCoordinator {
 
     fn check_invariants(&self) {
         for (key, stored) in &self.states {
-            assert!(stored.first_record < self.log_end, "{key} has no record");
+            assert!(stored.first_record() < self.log_end, "{key} has no record");
             stored.check_invariants();
         }
         let bytes: usize = self.states.iter().map(|(key, it)| it.held_bytes(key)).sum();

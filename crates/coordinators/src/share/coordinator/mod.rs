@@ -1,5 +1,6 @@
 //! The share coordinator: keeps the state of share partitions in `__share_group_state`.
 
+mod dropped_jobs;
 mod machine;
 pub mod record;
 mod request;

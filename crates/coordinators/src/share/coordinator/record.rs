@@ -1,16 +1,19 @@
 //! Records of `__share_group_state`, in Kafka's format.
 //!
 //! A snapshot has the whole state of a share partition, an update only what has changed since. A
-//! snapshot's tombstone deletes the state.
+//! snapshot's tombstone deletes the state. Dropped jobs are in an update of their own, which
+//! outlasts snapshots.
 
 use bytes::Bytes;
 use milena_cluster::coordinator::record::{self, read_key, read_optional, read_value, split};
 use milena_cluster::coordinator::{CoordinatorRecord, ReplayedRecord};
+use milena_cluster::finished_ranges::FinishedRanges;
 use milena_protocol::coordinator_record::share_state::{
     ShareSnapshotKey, ShareSnapshotValue, ShareUpdateKey, ShareUpdateValue,
 };
 use milena_protocol::ids::{Offset, Timestamp};
 
+use super::dropped_jobs::DroppedJobs;
 use crate::share::state::{SharePartitionKey, ShareState, ShareStateChange, StateBatch};
 
 const WRITABLE: &str = "each field came from a request with the same limits";
@@ -31,6 +34,7 @@ pub enum ShareStateEvent {
     Snapshot(ShareSnapshot),
     /// Its state has changed since the snapshot with this epoch. The state epoch is not stored.
     Update(i32, ShareStateChange),
+    Dropped(DroppedJobs),
     Deleted,
 }
 
@@ -61,18 +65,39 @@ pub fn update(
     snapshot_epoch: i32,
     change: &ShareStateChange,
 ) -> CoordinatorRecord {
+    update_record(key, &update_value(snapshot_epoch, change))
+}
+
+pub(super) fn dropped(
+    key: &SharePartitionKey,
+    head: &ShareSnapshot,
+    jobs: &DroppedJobs,
+) -> CoordinatorRecord {
     let value = ShareUpdateValue {
+        dropped_ranges: Some(jobs.ranges.packed.clone()),
+        dropped_until: jobs.until,
+        ..update_value(head.epoch, &head.state.change_of(Vec::new()))
+    };
+    update_record(key, &value)
+}
+
+fn update_value(snapshot_epoch: i32, change: &ShareStateChange) -> ShareUpdateValue {
+    ShareUpdateValue {
         snapshot_epoch,
         leader_epoch: change.leader_epoch,
         start_offset: change.start.unwrap_or(Offset::NONE),
         delivery_complete_count: change.delivery_complete_count.unwrap_or(-1),
         state_batches: change.batches.iter().map(Into::into).collect(),
         losses: change.losses.clone(),
-    };
+        ..Default::default()
+    }
+}
+
+fn update_record(key: &SharePartitionKey, value: &ShareUpdateValue) -> CoordinatorRecord {
     let SharePartitionKey { group, topic_id, partition } = key.clone();
     let key = ShareUpdateKey { group_id: group, topic_id, partition };
     let key = record::key(UPDATE, &key).expect(WRITABLE);
-    CoordinatorRecord { key, value: Some(record::value(VALUE_VERSION, &value).expect(WRITABLE)) }
+    CoordinatorRecord { key, value: Some(record::value(VALUE_VERSION, value).expect(WRITABLE)) }
 }
 
 pub fn tombstone(key: &SharePartitionKey) -> CoordinatorRecord {
@@ -102,7 +127,13 @@ pub fn read(replayed: &ReplayedRecord<'_>) -> Option<(SharePartitionKey, ShareSt
         value.map_or(ShareStateEvent::Deleted, |value| ShareStateEvent::Snapshot(value.into()))
     } else {
         let value: ShareUpdateValue = read_value(replayed.value?)?;
-        ShareStateEvent::Update(value.snapshot_epoch, value.into())
+        match value.dropped_ranges.as_deref() {
+            Some(packed) => ShareStateEvent::Dropped(DroppedJobs {
+                ranges: FinishedRanges::from_packed(Bytes::copy_from_slice(packed)),
+                until: value.dropped_until,
+            }),
+            None => ShareStateEvent::Update(value.snapshot_epoch, value.into()),
+        }
     };
     Some((key, event))
 }
@@ -118,6 +149,7 @@ impl From<ShareSnapshotValue> for ShareSnapshot {
             batches: readable(value.state_batches),
             retries: None,
             finished: None,
+            dropped: Bytes::new(),
             losses: value.losses,
         };
         Self { epoch: value.snapshot_epoch, created_at: value.create_timestamp, state }
@@ -133,6 +165,7 @@ impl From<ShareUpdateValue> for ShareStateChange {
             delivery_complete_count: count(value.delivery_complete_count),
             batches: readable(value.state_batches),
             losses: value.losses,
+            removals: None,
         }
     }
 }

@@ -8,6 +8,7 @@
 //! No record has the time of a failure. Its bound is the timestamp of the first record that has the
 //! delivery count. A snapshot is therefore merged with the state, which it can only extend.
 
+use std::ops::Range;
 use std::sync::OnceLock;
 
 use milena_cluster::coordinator::CoordinatorRecord;
@@ -16,6 +17,7 @@ use milena_cluster::metadata::image::MetadataImage;
 use milena_protocol::api::describe_share_group_offsets::WaitingRecords;
 use milena_protocol::ids::{Offset, Timestamp};
 
+use super::dropped_jobs::DroppedJobs;
 use super::record::{self, ShareSnapshot};
 use crate::heap::{TEXT_BYTES, entry_bytes};
 use crate::share::backoff::RetryBackoff;
@@ -41,7 +43,10 @@ pub(super) struct StoredState {
     /// Kept until the batches change, because a link requests them twice a second.
     finished: OnceLock<FinishedRanges>,
     /// The offset of the snapshot, or of the first update if there is no snapshot.
-    pub(super) first_record: Offset,
+    first_record: Offset,
+    dropped: DroppedJobs,
+    /// The offset of the record with the dropped jobs, if there are any.
+    dropped_record: Option<Offset>,
     has_snapshot: bool,
     /// The offset of a snapshot whose last part is missing.
     partial_snapshot: Option<Offset>,
@@ -59,6 +64,8 @@ impl StoredState {
             batches: BatchList::default(),
             finished: OnceLock::new(),
             first_record,
+            dropped: DroppedJobs::default(),
+            dropped_record: None,
             has_snapshot: false,
             partial_snapshot: None,
             updates: 0,
@@ -67,7 +74,13 @@ impl StoredState {
     }
 
     pub(super) fn held_bytes(&self, key: &SharePartitionKey) -> usize {
-        NEW_STATE_BYTES + key.group.len() + self.batches.heap_bytes()
+        let ranges = self.batches.heap_bytes() + self.dropped.ranges.packed.len();
+        NEW_STATE_BYTES + key.group.len() + ranges
+    }
+
+    /// The offset of the first record that it needs.
+    pub(super) fn first_record(&self) -> Offset {
+        self.dropped_record.map_or(self.first_record, |it| it.min(self.first_record))
     }
 
     /// Returns the whole state. Only a group with a backoff needs the times of its failures.
@@ -97,7 +110,48 @@ impl StoredState {
         if finished.packed.len() > max_bytes {
             finished.packed.clear();
         }
-        ShareState { finished: Some(finished), ..self.head.state.clone() }
+        let dropped = Some(&self.dropped.ranges.packed).filter(|it| it.len() <= max_bytes);
+        let dropped = dropped.cloned().unwrap_or_default();
+        ShareState { finished: Some(finished), dropped, ..self.head.state.clone() }
+    }
+
+    /// Returns the record that must precede a write, if that changes the dropped jobs.
+    pub(super) fn drops_of_write(
+        &self,
+        key: &SharePartitionKey,
+        change: &ShareStateChange,
+        now: Timestamp,
+    ) -> Option<CoordinatorRecord> {
+        let (old_start, start) = self.head.state.start.zip(change.start)?;
+        let end = change.removals.map_or(old_start, |it| it.log_start.min(start));
+        let before = (old_start, !self.head.state.is_start_reached);
+        let passed = self.unfinished(old_start..end);
+        let jobs = self.dropped.after_write(before, &passed, change.removals, now)?;
+        Some(record::dropped(key, &self.head, &jobs))
+    }
+
+    /// As [`Self::drops_of_write`], for a seek.
+    pub(super) fn drops_of_seek(
+        &self,
+        key: &SharePartitionKey,
+        start: Offset,
+    ) -> Option<CoordinatorRecord> {
+        let old_start = self.head.state.start?;
+        let jobs = self.dropped.after_seek(old_start, start, &self.unfinished(old_start..start));
+        (jobs != self.dropped).then(|| record::dropped(key, &self.head, &jobs))
+    }
+
+    /// Returns a record that replaces the one with the dropped jobs.
+    pub(super) fn renewed_drops(&self, key: &SharePartitionKey) -> Option<CoordinatorRecord> {
+        self.dropped_record.map(|_| record::dropped(key, &self.head, &self.dropped))
+    }
+
+    fn unfinished(&self, span: Range<Offset>) -> FinishedRanges {
+        if span.is_empty() {
+            return FinishedRanges::default();
+        }
+        let mut finished = self.batches.within(span.clone()).filter_map(finished_range);
+        FinishedRanges::of(span).missing_in(Offset::ZERO, &FinishedRanges::pack(&mut finished))
     }
 
     /// Whether it takes long to read or to write all of it.
@@ -187,6 +241,10 @@ impl StoredState {
             self.head.epoch = epoch;
             self.start_at(offset);
         }
+    }
+
+    pub(super) fn replay_dropped(&mut self, offset: Offset, jobs: DroppedJobs) {
+        (self.dropped_record, self.dropped) = ((!jobs.is_empty()).then_some(offset), jobs);
     }
 
     /// Applies a change, except to the state epoch.

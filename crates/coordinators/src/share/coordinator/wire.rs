@@ -2,6 +2,7 @@
 //!
 //! A request is about one group, and about any number of its share partitions.
 
+use bytes::Bytes;
 use milena_cluster::finished_ranges::FinishedRanges;
 use milena_protocol::api::Request;
 use milena_protocol::api::delete_share_group_state::*;
@@ -15,7 +16,9 @@ use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{LeaderEpoch, Offset};
 
 use super::request::{ShareStateOperation, ShareStateStart};
-use crate::share::state::{SharePartitionKey, ShareState, ShareStateChange, StateBatch};
+use crate::share::state::{
+    RemovalWindow, SharePartitionKey, ShareState, ShareStateChange, StateBatch,
+};
 
 pub trait ShareStateApi: Request + Send + Sync + 'static {
     type Input: Clone + Send + Sync + 'static;
@@ -192,6 +195,7 @@ share_state_api!(
             batches,
             retries: None,
             finished: None,
+            dropped: Bytes::new(),
             losses: Vec::new(),
         })
     },
@@ -212,6 +216,8 @@ share_state_api!(
         delivery_complete_count: change.delivery_complete_count.unwrap_or(-1),
         state_batches: change.batches.iter().map(Into::into).collect(),
         losses: change.losses,
+        log_start_offset: change.removals.map_or(Offset::ZERO, |it| it.log_start),
+        undo_ms: change.removals.map_or(0, |it| it.undo_ms),
         ..Default::default()
     },
     read_ask: |wire: WriteShareGroupStatePartition| Ok(ShareStateChange {
@@ -221,6 +227,8 @@ share_state_api!(
         delivery_complete_count: count(wire.delivery_complete_count),
         batches: batches(wire.state_batches)?,
         losses: wire.losses,
+        removals: (wire.undo_ms > 0)
+            .then_some(RemovalWindow { log_start: wire.log_start_offset, undo_ms: wire.undo_ms }),
     }),
     write_answer: |()| WriteShareGroupStatePartitionResult::default(),
     read_answer: |_| Ok(()),
@@ -270,6 +278,7 @@ share_state_api!(
             last_retry_at: retries.last_due_at,
             finished_digest: summary.finished.as_ref().map_or(-1, |it| it.digest),
             finished_ranges: summary.finished.unwrap_or_default().packed,
+            dropped_ranges: summary.dropped,
             losses: summary.losses,
             ..Default::default()
         }
@@ -283,6 +292,7 @@ share_state_api!(
         retries: WaitingRecords::new(wire.retry_records, wire.first_retry_at, wire.last_retry_at),
         batches: Vec::new(),
         finished: FinishedRanges::from_wire(wire.finished_digest, wire.finished_ranges),
+        dropped: wire.dropped_ranges,
         losses: wire.losses,
     }),
 );

@@ -80,6 +80,7 @@ impl<R: ShareRules> SharePartition<R> {
             delivery_complete_count: i32::try_from(finished).ok(),
             batches,
             losses: Vec::new(),
+            removals: None,
         }));
     }
 

@@ -88,6 +88,7 @@ impl StateStore {
             batches,
             retries: None,
             finished: None,
+            dropped: Default::default(),
             losses: Vec::new(),
         }
     }

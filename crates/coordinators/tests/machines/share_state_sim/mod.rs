@@ -4,6 +4,7 @@
 //! A seed determines the whole run: `SHARE_STATE_SEEDS=N` runs that many, `SHARE_STATE_SEED=S`
 //! shows one.
 
+mod dropped;
 mod model;
 mod waiting;
 mod world;

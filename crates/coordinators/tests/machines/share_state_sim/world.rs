@@ -7,7 +7,10 @@ use std::time::Duration;
 use milena_cluster::coordinator::{
     CoordinatorMachine, CoordinatorOutput, CoordinatorRecord, RequestTicket,
 };
-use milena_cluster::metadata::image::{ConfigResource, MILENA_VERSION, MetadataImage};
+use milena_cluster::metadata::image::{
+    ConfigResource, MILENA_VERSION, MetadataImage, NEWEST_LEVEL,
+};
+use milena_cluster::metadata::private::BUCKET;
 use milena_cluster::time::{ClockReading, MonotonicTime};
 use milena_coordinators::share::coordinator::{
     ShareCoordinator, ShareCoordinatorEffect, ShareCoordinatorSettings, ShareStateOperation,
@@ -91,6 +94,7 @@ pub fn change(state_epoch: i32, leader_epoch: i32) -> ShareStateChange {
         delivery_complete_count: Some(1),
         batches: vec![batch],
         losses: Vec::new(),
+        removals: None,
     }
 }
 
@@ -184,6 +188,7 @@ impl ShareStateSimulation {
                 delivery_complete_count: None,
                 batches: random_batches(&mut self.rng),
                 losses: Vec::new(),
+                removals: None,
             }),
         };
         match self.ask(key, ask.clone()) {
@@ -338,6 +343,13 @@ impl ShareStateSimulation {
     pub fn raise_level(&mut self, feature_level: i16) {
         let name = MILENA_VERSION.into();
         self.change_metadata(FeatureLevelRecord { name, feature_level }.into());
+    }
+
+    /// Makes it a cluster in which removals can be undone.
+    pub fn use_bucket(&mut self) {
+        self.raise_level(NEWEST_LEVEL);
+        let owner = format!("0:{STATES_TOPIC}");
+        self.change_metadata(BUCKET.text_record("owner", Some(&owner)));
     }
 
     /// Replaces the coordinator with a new one that loads the log.

@@ -40,6 +40,7 @@ fn committed(offset: i64) -> Vec<SavedOffset> {
         offset: Offset(offset),
         metadata: "note".into(),
         finished: FinishedRanges::default(),
+        dropped: FinishedRanges::default(),
     }]
 }
 

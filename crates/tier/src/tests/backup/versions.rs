@@ -1,10 +1,12 @@
 //! The versions of the offsets in the bucket.
 
+use std::ops::Range;
 use std::sync::Arc;
 
 use milena_cluster::backup::{
     Horizon, OffsetReading, OffsetSaver, ReadingTime, UndatedOffsets, VersionRetention,
 };
+use milena_cluster::finished_ranges::FinishedRanges;
 use milena_cluster::tier::{BucketOwner, Change, Checkpoint, SavedOffset};
 use milena_protocol::ids::{LeaderEpoch, NodeId, Offset, PartitionIndex, Timestamp, Uuid};
 
@@ -112,26 +114,6 @@ async fn a_damaged_version_is_reported_and_saved_again() {
 }
 
 #[tokio::test]
-async fn the_version_before_dropped_jobs_outlasts_its_neighbours() {
-    let (store, _) = saved().await;
-    let (folder, saver) = ((OWNER, GroupKind::Share), &mut OffsetSaver::default());
-    for minute in 1..=600 {
-        // The group finishes a job per minute, until a trim drops those from 50 to 1,000.
-        let (offset, drops) = if minute > 50 { (1000 + minute, "950") } else { (minute, "") };
-        let offsets = vec![SavedOffset { metadata: drops.into(), ..committed(offset).remove(0) }];
-        let (coordinator, epoch) = (PartitionIndex(3), LeaderEpoch(2));
-        let time = ReadingTime::after(Timestamp(minute * MINUTE), []);
-        let readings = [OffsetReading { coordinator, epoch, offsets }];
-        save_versions(&*store, folder, saver, &readings, time).await.unwrap();
-    }
-    note_complete(&*store, DAY).await;
-    thin(&*store, OWNER, DAY, &[]).await;
-    let ends = vec![Offset(1000); PARTITION.index.0 as usize + 1];
-    let offsets = load_topic_offsets(&*store, folder, PARTITION.topic_id, Timestamp(DAY), &ends);
-    assert_eq!(offsets.await.unwrap()[0].offset, Offset(50));
-}
-
-#[tokio::test]
 async fn two_days_of_versions_leave_one_day_with_gaps_of_an_eighth_of_their_age() {
     let (memory, _) = saved().await;
     let (store, saver) = (CountedStore::new(memory.clone()), &mut OffsetSaver::default());
@@ -180,4 +162,28 @@ async fn a_topic_gets_no_offset_whose_output_was_lost_with_the_cluster() {
         let owner = restore(&store, RestoreMode::Fence(Uuid::from_u128(501))).await.0.cluster.owner;
         assert_eq!(offset_at(&*store, owner, 300).await, Some(expected), "horizon {horizon}");
     }
+}
+
+#[tokio::test]
+async fn a_restored_share_group_keeps_its_progress_and_gets_the_jobs_dropped_before() {
+    let (store, _) = saved().await;
+    let save = async |owner, at: i64, offset, dropped: Range<i64>| {
+        let dropped = FinishedRanges::of(Offset(dropped.start)..Offset(dropped.end));
+        let offsets = vec![SavedOffset { dropped, ..committed(offset).remove(0) }];
+        let (coordinator, epoch) = (PartitionIndex(3), LeaderEpoch(at as i32));
+        let readings = [OffsetReading { coordinator, epoch, offsets }];
+        let (time, saver) = (ReadingTime::after(Timestamp(at), []), &mut OffsetSaver::default());
+        save_versions(&*store, (owner, GroupKind::Share), saver, &readings, time).await.unwrap();
+    };
+    save(OWNER, 100, 3, 1..2).await;
+    // The restore takes this version back.
+    save(OWNER, 200, 5, 1..5).await;
+    note_complete(&*store, 150).await;
+    let owner = restore(&store, RestoreMode::Fence(Uuid::from_u128(501))).await.0.cluster.owner;
+    save(owner, 300, 10, 6..9).await;
+    let (folder, ends) = ((owner, GroupKind::Share), [Offset(8)]);
+    let offsets = load_topic_offsets(&*store, folder, PARTITION.topic_id, Timestamp(400), &ends);
+    let finished = offsets.await.unwrap()[0].all_finished();
+    let finished = Vec::from_iter(finished.iter().map(|it| it.first.0..it.end.0));
+    assert_eq!(finished, [0..1, 2..6, 8..10]);
 }

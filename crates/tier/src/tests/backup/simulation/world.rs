@@ -221,6 +221,7 @@ impl World {
             offset: Offset(application.committed),
             metadata: "".into(),
             finished: FinishedRanges::default(),
+            dropped: FinishedRanges::default(),
         };
         own.filter(|(_, application)| application.committed > application.first)
             .map(saved)

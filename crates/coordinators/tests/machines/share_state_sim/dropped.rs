@@ -1,0 +1,107 @@
+//! The deleted jobs that a state keeps for an undo.
+
+use std::ops::Range;
+
+use milena_cluster::finished_ranges::FinishedRanges;
+use milena_coordinators::share::coordinator::{ShareStateOperation, ShareStateStart};
+use milena_coordinators::share::state::{
+    DeliveryState, RemovalWindow, ShareStateChange, StateBatch,
+};
+use milena_protocol::ids::Offset;
+
+use super::world::{ShareStateSimulation, change, key};
+
+const UNDO_MS: i64 = 3_600_000;
+
+struct Queue {
+    world: ShareStateSimulation,
+    state_epoch: i32,
+}
+
+impl Queue {
+    /// A group at offset 0 that has finished the jobs 2 and 3.
+    fn new() -> Self {
+        let mut queue = Self { world: ShareStateSimulation::new(0, false), state_epoch: 0 };
+        queue.world.use_bucket();
+        queue.seek(0);
+        let mut finished = change(1, 0);
+        let (first, last, state) = (Offset(2), Offset(3), DeliveryState::Acknowledged);
+        finished.batches[0] = StateBatch { first, last, state, ..finished.batches[0] };
+        queue.world.ask(&key(0), ShareStateOperation::Write(finished)).unwrap();
+        queue
+    }
+
+    fn seek(&mut self, start: i64) {
+        self.state_epoch += 1;
+        let start = ShareStateStart { state_epoch: self.state_epoch, start: Some(Offset(start)) };
+        self.world.ask(&key(0), ShareStateOperation::Initialize(start)).unwrap();
+    }
+
+    /// Without a log start, the topic has no undo.
+    fn write(&mut self, start: i64, log_start: Option<i64>) {
+        let change = ShareStateChange {
+            start: Some(Offset(start)),
+            batches: Vec::new(),
+            removals: log_start.map(|it| RemovalWindow { log_start: Offset(it), undo_ms: UNDO_MS }),
+            ..change(self.state_epoch, 0)
+        };
+        self.world.ask(&key(0), ShareStateOperation::Write(change)).unwrap();
+    }
+
+    /// As a new coordinator has them.
+    fn dropped(&mut self) -> Vec<Range<i64>> {
+        self.world.load();
+        let state = self.world.ask(&key(0), ShareStateOperation::Finished(usize::MAX)).unwrap();
+        FinishedRanges::from_packed(state.dropped).iter().map(|it| it.first.0..it.end.0).collect()
+    }
+}
+
+#[test]
+fn only_jobs_that_were_deleted_unfinished_count_as_dropped() {
+    let mut queue = Queue::new();
+    queue.write(10, Some(8));
+    assert_eq!(queue.dropped(), [0..2, 4..8]);
+    queue.write(50, Some(8));
+    queue.write(60, Some(50));
+    assert_eq!(queue.dropped(), [0..2, 4..8], "a trim of finished jobs");
+    queue.write(70, Some(70));
+    assert_eq!(queue.dropped(), [0..2, 4..8, 60..70]);
+}
+
+#[test]
+fn a_seek_drops_only_the_deleted_jobs_that_it_passes() {
+    let mut queue = Queue::new();
+    queue.seek(20);
+    queue.write(20, Some(8));
+    assert_eq!(queue.dropped(), [0..2, 4..8]);
+    queue.write(30, Some(20));
+    assert_eq!(queue.dropped(), [0..2, 4..8], "a trim of skipped jobs");
+    queue.seek(6);
+    assert_eq!(queue.dropped(), [0..2, 4..6], "a seek back");
+}
+
+#[test]
+fn dropped_jobs_outlast_snapshots_without_holding_the_log() {
+    let mut queue = Queue::new();
+    for start in 10..2_000 {
+        queue.write(start, Some(8));
+    }
+    for _ in 0..2 {
+        queue.world.upkeep();
+        assert_eq!(queue.dropped(), [0..2, 4..8]);
+    }
+    assert!(queue.world.log_len() < 10, "{} records are left", queue.world.log_len());
+}
+
+#[test]
+fn dropped_jobs_are_forgotten_once_no_undo_can_return_them() {
+    for (delay_ms, log_start, count) in
+        [(2 * UNDO_MS, Some(8), 2), (2 * UNDO_MS + 1, Some(8), 0), (0, None, 0)]
+    {
+        let mut queue = Queue::new();
+        queue.write(10, Some(8));
+        queue.world.now.wall.0 += delay_ms;
+        queue.write(11, log_start);
+        assert_eq!(queue.dropped().len(), count, "after {delay_ms} ms, with {log_start:?}");
+    }
+}
