@@ -32,6 +32,8 @@ use super::state::Mirrors;
 /// The settings by which a topic deletes records.
 const DELETING_SETTINGS: [&str; 3] = ["cleanup.policy", "retention.bytes", "retention.ms"];
 
+const NOTHING_MIRRORED: (Offset, LeaderEpoch) = (Offset::ZERO, LeaderEpoch::NONE);
+
 type Offsets = BTreeMap<TopicPartition, (Offset, LeaderEpoch)>;
 
 /// Makes the plan, and notes in `check` where the partitions are cut. Those that share no record
@@ -150,7 +152,9 @@ impl ComparedLogs {
             let reversed = check.topics.get(&*at.topic)?.reversed.as_ref()?;
             Some(LeaderEpoch(reversed.promoted_epoch.saturating_sub(1)))
         };
-        let switches = read_epoch_ends(client, metadata, &before_switch).await.map_err(sentence)?;
+        let mut switches =
+            read_epoch_ends(client, metadata, &before_switch).await.map_err(sentence)?;
+        switches.extend(added_partitions(metadata, check).map(|at| (at, NOTHING_MIRRORED)));
         // Afterwards, because a purge also moves the end of an epoch.
         let (their_starts, their_settings) = read_starts(client, metadata, &their_names).await?;
         // This cluster may have lost records that were mirrored, and written others in their place.
@@ -197,8 +201,8 @@ impl ComparedLogs {
             let find = |offsets: &Offsets, at: &TopicPartition| {
                 offsets.get(at).copied().ok_or_else(|| {
                     format!(
-                        "{at} has no leader in one of the clusters; try again, or leave its topic \
-                         out with --exclude-topics"
+                        "{at} has no leader in one of the clusters; try again, or first reverse \
+                         the other topics with --topics"
                     )
                 })
             };
@@ -250,6 +254,22 @@ impl ComparedLogs {
             is_outdated.then(|| format!("the leader of {at} to stop taking writes"))
         })
     }
+}
+
+/// The partitions that the other cluster has added since its promotion, which raised the epochs of
+/// all others at once.
+fn added_partitions<'a>(
+    metadata: &'a Metadata,
+    check: &'a SourceCheck,
+) -> impl Iterator<Item = TopicPartition> + 'a {
+    metadata.topics.values().flat_map(|topic| {
+        let reversed = check.topics.get(&*topic.name).and_then(|it| it.reversed.as_ref());
+        let reversed = reversed.filter(|it| it.source_epoch >= it.promoted_epoch);
+        let added = topic.partitions.iter().filter(move |partition| {
+            reversed.is_some_and(|it| (0..it.promoted_epoch).contains(&partition.leader_epoch.0))
+        });
+        added.map(|partition| TopicPartition::new(&*topic.name, partition.index))
+    })
 }
 
 /// Finds the transactions that have yet to end in some topics. The stable offsets also show those

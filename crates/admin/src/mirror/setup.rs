@@ -164,7 +164,8 @@ pub async fn reverse(
     }
     let entries = || current.into_iter().flat_map(|it| it.topics.values());
     let mut check = survey.clone();
-    if !reversal.topics(&survey).is_empty() {
+    let has_candidates = !reversal.topics(&survey).is_empty();
+    if has_candidates {
         check = reversal.inherit(survey, options).await?;
     }
     if !is_dry_run {
@@ -176,7 +177,11 @@ pub async fn reverse(
     if topics.is_empty() {
         return match &known {
             Some(known) if entries().any(|it| it.entry.is_mirror()) => {
-                Ok(LinkSetup::of_existing(known))
+                let mut existing = LinkSetup::of_existing(known);
+                existing
+                    .skipped_topics
+                    .extend(setup.skipped_topics.into_iter().filter(|_| has_candidates));
+                Ok(existing)
             }
             _ => Err(setup.nothing_to_reverse(entries().next().is_some())),
         };

@@ -122,6 +122,23 @@ fn a_reversal_fails_rather_than_leave_out_a_topic_without_a_leader() {
     new.node(3).stop();
     new.until_live(&[2]);
     let line = format!("mirror reverse {NAME} --from {} --yes", new.node(2).address());
-    old.assert_fails(&line, &["u-0 has no leader", "--exclude-topics"]);
-    old.assert_prints(&format!("{line} --exclude-topics u"), &["is reversed: 1 topic"]);
+    old.assert_fails(&line, &["u-0 has no leader", "--topics"]);
+    old.assert_prints(&format!("{line} --topics t"), &["is reversed: 1 topic"]);
+    new.node(3).start();
+    old.until_prints(&line, "is reversed: 2 topics");
+}
+
+#[test]
+fn a_partition_that_both_clusters_have_added_is_quarantined_whole() {
+    let (old, new, link) = mirrored(&[]);
+    link.fail_over("t");
+    for (cluster, value) in [(&old, "lost\n"), (&new, "kept\n")] {
+        cluster.run("topic alter t --partitions 2");
+        cluster.run_with_input("topic produce t --partition 1", value);
+    }
+    let line = format!("mirror reverse {NAME} --from {}", new.address());
+    old.assert_prints(&format!("{line} --dry-run"), &["truncate t-1: offsets 0 to 0"]);
+    old.run(&format!("{line} --yes"));
+    old.run(&format!("mirror status {NAME} --wait"));
+    assert_eq!(old.run("topic consume t --partition 1 --offset beginning --count 1"), "kept\n");
 }
