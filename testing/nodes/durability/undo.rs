@@ -225,3 +225,19 @@ fn a_topic_does_not_return_under_a_running_group() {
     until("the offsets", || shop.cluster.run("topic restore old --resume").contains("  set  "));
     assert_eq!(shop.unread("old"), "b,c,");
 }
+
+#[test]
+fn a_resumed_restore_skips_nothing_of_a_trim_that_the_bucket_has_yet_to_follow() {
+    let shop = Shop::start(1, &[]);
+    shop.read_one();
+    shop.cluster.run("group seek billing --topic orders --to end");
+    shop.cluster.run("topic create other --partitions 1");
+    let member = shop.cluster.spawn("topic consume other --group billing");
+    until("the member", || shop.cluster.run("group describe billing").contains("other"));
+    shop.cluster.run("topic trim orders --all");
+
+    shop.cluster.assert_prints("topic restore orders --as old", &["not set: it has members"]);
+    member.signal("TERM");
+    until("the offsets", || shop.cluster.run("topic restore old --resume").contains("  set  "));
+    assert_eq!(shop.unread("old"), "b,c,");
+}

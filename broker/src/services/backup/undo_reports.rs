@@ -92,7 +92,7 @@ pub async fn restore_preview(
     )?;
     let (mut preview, source) = match subject {
         RestoreSubject::New(request) => select_source(broker, &request).await?,
-        RestoreSubject::Begun(name) => find_begun(broker, &name)?,
+        RestoreSubject::Begun(name) => find_begun(broker, &name).await?,
     };
     let owner = BucketOwner::of(&broker.metadata.image()).unwrap_or_default();
     let listed = list(&store, owner, &source, &mut preview).await;
@@ -112,19 +112,10 @@ async fn select_source(
 ) -> Result<(RestorePreview, PreviewSource), String> {
     let image = broker.metadata.image_owned();
     let source = request.source(&broker.resolver(&image))?;
-    let is_uploading = RemovalUndo::uploads(&broker.resolver(&image), &request.name);
     let mut log_starts = BTreeMap::new();
-    if !source.is_deleted && is_uploading {
+    if !source.is_deleted && RemovalUndo::uploads(&broker.resolver(&image), &request.name) {
         save_everywhere(broker).await;
-        let upload =
-            timeout(UPLOAD_TIMEOUT, upload_topic(broker, &request.name, UploadStep::Upload)).await;
-        log_starts = upload.map_err(|_| {
-            format!(
-                "The newest records of topic '{}' are not in the bucket yet, so a copy could lack \
-                 some. `milena tier flush` shows why; then try again.",
-                request.name
-            )
-        })?;
+        log_starts = upload_source(broker, &request.name).await?;
     }
     let is_copy = request.is_copy_of(&source);
     let replaced = request.replaced(&image, &source).filter(|it| it.id != source.topic.id);
@@ -154,8 +145,21 @@ async fn select_source(
     Ok((preview, source))
 }
 
-fn find_begun(broker: &Broker, name: &str) -> Result<(RestorePreview, PreviewSource), String> {
-    let image = broker.metadata.image();
+/// Returns the starts of the topic's logs.
+async fn upload_source(broker: &Broker, name: &str) -> Result<BTreeMap<i32, Offset>, String> {
+    timeout(UPLOAD_TIMEOUT, upload_topic(broker, name, UploadStep::Upload)).await.map_err(|_| {
+        format!(
+            "The newest records of topic '{name}' are not in the bucket yet, so a copy could lack \
+             some. `milena tier flush` shows why; then try again."
+        )
+    })
+}
+
+async fn find_begun(
+    broker: &Broker,
+    name: &str,
+) -> Result<(RestorePreview, PreviewSource), String> {
+    let image = broker.metadata.image_owned();
     let restore = TopicRestore::of(&image, name)
         .ok_or_else(|| format!("No restore has created a topic '{name}', and none is running."))?;
     let preview = RestorePreview {
@@ -165,6 +169,13 @@ fn find_begun(broker: &Broker, name: &str) -> Result<(RestorePreview, PreviewSou
         is_copy: restore.is_copy(),
         ..RestorePreview::default()
     };
+    let mut log_starts = BTreeMap::new();
+    if restore.is_copy()
+        && !preview.is_source_deleted
+        && RemovalUndo::uploads(&broker.resolver(&image), &restore.source_name)
+    {
+        log_starts = upload_source(broker, &restore.source_name).await?;
+    }
     let source = PreviewSource {
         topic_id: if restore.is_pending { restore.source_id } else { restore.topic.id },
         partition_count: restore.topic.partition_count,
@@ -172,7 +183,7 @@ fn find_begun(broker: &Broker, name: &str) -> Result<(RestorePreview, PreviewSou
         has_history: true,
         // No group may start behind the records that were written after the restore.
         until: if restore.is_pending { restore.until } else { Some(restore.as_of) },
-        log_starts: BTreeMap::new(),
+        log_starts,
         replaced_schedule: None,
         offsets: (restore.source_id, restore.as_of),
         last_offsets_at: if restore.is_copy() { NEWEST } else { restore.as_of },
