@@ -7,7 +7,7 @@ use futures_util::future::join_all;
 use milena_cluster::backup::{Horizon, PeerClock, ReadingTime, VersionRetention, thinning_pause};
 use milena_cluster::configs::{TopicTiering, undo_ms, undo_ms_with};
 use milena_cluster::metadata::image::MetadataImage;
-use milena_cluster::tier::{BucketOwner, DeletedTopic, controller_failure};
+use milena_cluster::tier::{BucketOwner, DeletedTopic, TopicRestore, controller_failure};
 use milena_protocol::ids::{NodeId, Timestamp};
 use milena_reports::health::ObservationsQuery;
 use milena_reports::status::query_over;
@@ -87,11 +87,12 @@ impl VersionThinning {
             let deleted: Vec<_> = DeletedTopic::all(&image).filter(|it| !it.is_purging).collect();
             let of_live = TopicTiering::topics(&resolver).map(|it| undo_ms(&resolver, it.name()));
             let of_deleted = deleted.iter().map(|it| undo_ms_with(&resolver, &it.topic.overrides));
-            VersionRetention {
-                now,
-                grace_ms: of_live.chain(of_deleted).max().unwrap_or(0),
-                deletions: deleted.iter().map(|it| it.deleted_at.unwrap_or(now)).collect(),
-            }
+            let grace_ms = of_live.chain(of_deleted).max().unwrap_or(0);
+            // An undo of an earlier trim needs the dropped jobs from before an undone deletion.
+            let undone = TopicRestore::all(&image).filter(|it| !it.is_copy()).map(|it| it.as_of);
+            let undone = undone.filter(|at| now.0.saturating_sub(at.0) <= grace_ms);
+            let deletions = deleted.iter().map(|it| it.deleted_at.unwrap_or(now)).chain(undone);
+            VersionRetention { now, grace_ms, deletions: deletions.collect() }
         };
         let store = broker.tiering.probed_store().await?;
         thin_versions(&*store, owner, &mut self.horizon, &retention).await

@@ -85,10 +85,9 @@ pub async fn load_topic_offsets(
                 }
                 found.go_back(earlier, is_beyond);
                 found.is_ahead = is_ahead;
-                // One version has all jobs that its cluster has dropped.
-                if is_share && !is_ahead && !found.offsets.is_empty() {
+                // A state that was restored lacks the jobs that were dropped before.
+                if !is_ahead {
                     found.reopen(dropped);
-                    break;
                 }
             }
         }

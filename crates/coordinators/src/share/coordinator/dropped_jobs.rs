@@ -11,6 +11,8 @@ use crate::share::state::RemovalWindow;
 
 /// With a key, they fit into the default `max.message.bytes`. That is about 300,000 ranges.
 const MAX_BYTES: usize = 1_000_000;
+/// The bucket follows a removal with a delay, and its time for an undo begins only then.
+const MARGIN_MS: i64 = 24 * 3_600_000;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct DroppedJobs {
@@ -42,19 +44,21 @@ impl DroppedJobs {
         window: Option<RemovalWindow>,
         now: Timestamp,
     ) -> Option<Self> {
-        let has_expired = !follows_seek && self.until < now;
-        let Some(window) = window else { return (!self.is_empty()).then(Self::default) };
+        let has_expired = self.until < now;
+        let Some(window) = window else {
+            return (has_expired && !self.is_empty()).then(Self::default);
+        };
         if passed.packed.is_empty() && (self.is_empty() || !(follows_seek || has_expired)) {
             return None;
         }
-        let end = match (follows_seek, has_expired) {
-            (true, _) => old_start.min(window.log_start),
-            (_, true) => Offset::ZERO,
-            _ => old_start,
+        let earlier = match (follows_seek, has_expired) {
+            (true, _) => self.ranges.below(old_start.min(window.log_start)),
+            // One range costs nothing, and skips no job if an undo is possible after all.
+            (_, true) => join_first(&self.ranges.below(old_start), usize::MAX),
+            _ => self.ranges.below(old_start),
         };
-        // The bucket follows a removal with a delay, and its time for an undo begins only then.
-        let until = Timestamp(now.0.saturating_add(window.undo_ms.saturating_mul(2)));
-        Some(Self { ranges: join(&self.ranges.below(end), passed), until })
+        let until = now.0.saturating_add(window.undo_ms).saturating_add(MARGIN_MS);
+        Some(Self { ranges: join(&earlier, passed), until: self.until.max(Timestamp(until)) })
     }
 }
 
@@ -62,13 +66,16 @@ impl DroppedJobs {
 fn join(earlier: &FinishedRanges, later: &FinishedRanges) -> FinishedRanges {
     let mut all = FinishedRanges::pack(&mut earlier.iter().chain(later.iter()));
     while all.packed.len() > MAX_BYTES {
-        let (mut ranges, quarter) = (all.iter(), all.iter().count() / 4);
-        let oldest = ranges.by_ref().take(quarter);
-        let oldest = oldest.reduce(|first, last| FinishedRange { end: last.end, ..first });
-        let fewer = FinishedRanges::pack(&mut oldest.into_iter().chain(ranges));
-        all = fewer;
+        all = join_first(&all, all.iter().count() / 4);
     }
     all
+}
+
+fn join_first(all: &FinishedRanges, count: usize) -> FinishedRanges {
+    let mut ranges = all.iter();
+    let first = ranges.by_ref().take(count);
+    let first = first.reduce(|first, last| FinishedRange { end: last.end, ..first });
+    FinishedRanges::pack(&mut first.into_iter().chain(ranges))
 }
 
 #[cfg(test)]

@@ -110,7 +110,10 @@ impl StoredState {
         if finished.packed.len() > max_bytes {
             finished.packed.clear();
         }
-        let dropped = Some(&self.dropped.ranges.packed).filter(|it| it.len() <= max_bytes);
+        // Until a leader writes, they include all jobs that a seek has passed.
+        let dropped =
+            Some(&self.dropped.ranges.packed).filter(|_| self.head.state.is_start_reached);
+        let dropped = dropped.filter(|it| it.len() <= max_bytes);
         let dropped = dropped.cloned().unwrap_or_default();
         ShareState { finished: Some(finished), dropped, ..self.head.state.clone() }
     }

@@ -72,11 +72,13 @@ fn only_jobs_that_were_deleted_unfinished_count_as_dropped() {
 fn a_seek_drops_only_the_deleted_jobs_that_it_passes() {
     let mut queue = Queue::new();
     queue.seek(20);
+    assert_eq!(queue.dropped(), [], "before the leader has said what is deleted");
     queue.write(20, Some(8));
     assert_eq!(queue.dropped(), [0..2, 4..8]);
     queue.write(30, Some(20));
     assert_eq!(queue.dropped(), [0..2, 4..8], "a trim of skipped jobs");
     queue.seek(6);
+    queue.write(6, Some(20));
     assert_eq!(queue.dropped(), [0..2, 4..6], "a seek back");
 }
 
@@ -94,14 +96,19 @@ fn dropped_jobs_outlast_snapshots_without_holding_the_log() {
 }
 
 #[test]
-fn dropped_jobs_are_forgotten_once_no_undo_can_return_them() {
-    for (delay_ms, log_start, count) in
-        [(2 * UNDO_MS, Some(8), 2), (2 * UNDO_MS + 1, Some(8), 0), (0, None, 0)]
-    {
+fn dropped_jobs_stay_exact_for_as_long_as_an_undo_can_return_them() {
+    const KEPT_MS: i64 = 25 * UNDO_MS;
+    for (delay_ms, log_start, expected) in [
+        (KEPT_MS, Some(8), "[0..2, 4..8]"),
+        (KEPT_MS, None, "[0..2, 4..8]"),
+        (KEPT_MS + 1, Some(8), "[0..8]"),
+        (KEPT_MS + 1, None, "[]"),
+    ] {
         let mut queue = Queue::new();
         queue.write(10, Some(8));
         queue.world.now.wall.0 += delay_ms;
         queue.write(11, log_start);
-        assert_eq!(queue.dropped().len(), count, "after {delay_ms} ms, with {log_start:?}");
+        let dropped = format!("{:?}", queue.dropped());
+        assert_eq!(dropped, expected, "after {delay_ms} ms, with {log_start:?}");
     }
 }

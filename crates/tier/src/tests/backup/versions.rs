@@ -180,7 +180,9 @@ async fn a_restored_share_group_keeps_its_progress_and_gets_the_jobs_dropped_bef
     save(OWNER, 200, 5, 1..5).await;
     note_complete(&*store, 150).await;
     let owner = restore(&store, RestoreMode::Fence(Uuid::from_u128(501))).await.0.cluster.owner;
-    save(owner, 300, 10, 6..9).await;
+    save(owner, 300, 9, 6..9).await;
+    // An undone deletion has created the state again.
+    save(owner, 350, 10, 0..0).await;
     let (folder, ends) = ((owner, GroupKind::Share), [Offset(8)]);
     let offsets = load_topic_offsets(&*store, folder, PARTITION.topic_id, Timestamp(400), &ends);
     let finished = offsets.await.unwrap()[0].all_finished();
