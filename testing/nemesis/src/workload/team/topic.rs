@@ -1,6 +1,6 @@
 //! The topic of a cycle, with the outcome of every write to it. Each record is sent only once.
 
-use std::time::SystemTime;
+use std::time::{Duration, Instant, SystemTime};
 
 use milena_client::ClientError;
 use milena_client::Refused;
@@ -18,6 +18,7 @@ use crate::operator::{fetch_request, produce_request, visible_records};
 
 pub(super) const PARTITIONS: usize = 2;
 const PRODUCE_TIMEOUT_MS: i32 = 5_000;
+const READ_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// An offset in each partition.
 pub(super) type Offsets = [i64; PARTITIONS];
@@ -126,7 +127,7 @@ async fn read(
     start: i64,
     end: i64,
 ) -> RunResult<Vec<(i64, u64)>> {
-    let (mut read, mut next) = (Vec::new(), start);
+    let (mut read, mut next, began) = (Vec::new(), start, Instant::now());
     loop {
         let (from, response) = (next, fetch(reader, name, partition, next).await?);
         for (batch, records) in visible_records(&response).map_err(|error| error.to_string())? {
@@ -141,7 +142,8 @@ async fn read(
         if next >= end.max(response.high_watermark.0) {
             return Ok(read);
         }
-        if next <= from {
+        // A fetch also returns nothing if the bucket responds later than its wait ends.
+        if next <= from && (next >= response.high_watermark.0 || began.elapsed() > READ_TIMEOUT) {
             return Err(format!("{name}-{partition} ends at offset {next}, not at {end}").into());
         }
     }
