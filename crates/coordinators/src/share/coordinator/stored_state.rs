@@ -111,10 +111,8 @@ impl StoredState {
             finished.packed.clear();
         }
         // Until a leader writes, they include all jobs that a seek has passed.
-        let dropped =
-            Some(&self.dropped.ranges.packed).filter(|_| self.head.state.is_start_reached);
-        let dropped = dropped.filter(|it| it.len() <= max_bytes);
-        let dropped = dropped.cloned().unwrap_or_default();
+        let dropped = self.head.state.is_start_reached.then_some(&self.dropped.ranges.packed);
+        let dropped = dropped.filter(|it| it.len() <= max_bytes).cloned().unwrap_or_default();
         ShareState { finished: Some(finished), dropped, ..self.head.state.clone() }
     }
 
