@@ -80,7 +80,7 @@ message! {
         /// The deleted jobs that an undo gives back, as packed ranges. Unless null, they replace
         /// the earlier ones, and the record changes nothing else. Only Milena knows this field.
         dropped_ranges: Option<Bytes> [0.., nullable 0.., tag 10002],
-        /// When none of those can be restored any more. Only Milena knows this field.
+        /// Until when those ranges stay exact. Only Milena knows this field.
         dropped_until: Timestamp [0.., tag 10003, default Timestamp::NONE],
     }
 

@@ -17,7 +17,7 @@ const MARGIN_MS: i64 = 24 * 3_600_000;
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct DroppedJobs {
     pub ranges: FinishedRanges,
-    /// When the last of them can no longer be restored.
+    /// Until when the ranges stay exact.
     pub until: Timestamp,
 }
 
