@@ -67,12 +67,8 @@ impl ShareContext {
     }
 
     fn removal_window(&self, partition: &Partition) -> Option<RemovalWindow> {
-        let image = self.metadata.image();
-        let RemovalUndo::Kept(undo_ms) = RemovalUndo::of(&self.resolver(&image), partition.topic())
-        else {
-            return None;
-        };
-        Some(RemovalWindow { log_start: partition.reader().offsets().log_start_offset, undo_ms })
+        let undo = RemovalUndo::of(&self.resolver(&self.metadata.image()), partition.topic());
+        RemovalWindow::new(undo, partition.reader().offsets().log_start_offset)
     }
 
     /// Reads the summary of a share partition that this broker leads, and reports its losses.

@@ -6,7 +6,7 @@ use milena_cluster::finished_ranges::{FinishedRange, FinishedRanges};
 use milena_protocol::ids::{LeaderEpoch, Offset};
 
 use super::batches::split;
-use super::state::{DeliveryState, ShareState, ShareStateChange, StateBatch};
+use super::state::{DeliveryState, RemovalWindow, ShareState, ShareStateChange, StateBatch};
 
 const BATCHES_PER_CHANGE: usize = 10_000;
 
@@ -47,6 +47,20 @@ impl ShareState {
             ..self.change_of(batches.to_vec())
         };
         kept.chunks(BATCHES_PER_CHANGE).map(change).collect()
+    }
+
+    /// The change that passes the jobs which the source has deleted, on the way to its `start`.
+    /// Those that the copy has not seen finished count as dropped.
+    pub fn change_past_removal(
+        &self,
+        leader_epoch: LeaderEpoch,
+        start: Offset,
+        window: RemovalWindow,
+    ) -> Option<ShareStateChange> {
+        let (end, none) = (start.min(window.log_start), FinishedRanges::default());
+        let finished = self.start.and(self.finished.as_ref())?;
+        let change = self.changes_to_add(leader_epoch, end, (&none, finished)).next()?;
+        Some(ShareStateChange { removals: Some(window), ..change })
     }
 
     /// The changes that move the start and add the `missing` part of `all` ranges. Key order holds

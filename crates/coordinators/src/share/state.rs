@@ -5,6 +5,7 @@ use std::fmt;
 use std::ops::Range;
 
 use bytes::Bytes;
+use milena_cluster::configs::RemovalUndo;
 use milena_cluster::finished_ranges::FinishedRanges;
 use milena_cluster::metadata::image::MetadataImage;
 use milena_protocol::api::describe_share_group_offsets::WaitingRecords;
@@ -245,7 +246,7 @@ pub struct ShareStateChange {
     pub batches: Vec<StateBatch>,
     /// Each replaces the stored one of its kind.
     pub losses: Vec<ShareLoss>,
-    /// From the leader, if the topic's removals can be undone. It is not stored.
+    /// From the leader or the link, if the topic's removals can be undone. It is not stored.
     pub removals: Option<RemovalWindow>,
 }
 
@@ -254,4 +255,12 @@ pub struct ShareStateChange {
 pub struct RemovalWindow {
     pub log_start: Offset,
     pub undo_ms: i64,
+}
+
+impl RemovalWindow {
+    /// Returns `None` unless the topic's removals can be undone.
+    pub fn new(undo: RemovalUndo, log_start: Offset) -> Option<Self> {
+        let RemovalUndo::Kept(undo_ms) = undo else { return None };
+        Some(Self { log_start, undo_ms })
+    }
 }

@@ -4,19 +4,21 @@ use milena_client::share::{Acknowledgement, ShareConsumer, ShareOptions};
 use milena_harness::TIMEOUT;
 use milena_harness::client::{block_on, connect};
 use milena_harness::command::{CommandLine, assert_contains};
-use milena_harness::process::broker::{now_ms, until};
+use milena_harness::process::broker::{list, now_ms, until};
 use milena_harness::process::cluster::Cluster;
 use milena_harness::rest_client::call;
 use milena_harness::settings::{AUTHORIZER, HTTP};
 use serde_json::{Value, json};
 
-use super::fixture::start;
+use super::fixture::{leader, start};
 use super::link::{Link, NAME};
+use super::tiered::start_tiered;
 use crate::queue_work::{
     SCHEDULED, accept, add_partition_without_workers, assert_has_settings, begin_work,
     continue_work, finish_added_partition, finish_work, pass_through, send,
 };
 
+const EARLIEST: i64 = -2;
 const OPEN_ACLS: [&str; 2] = [AUTHORIZER, "allow.everyone.if.no.acl.found=true"];
 
 fn working(settings: &[&str]) -> Cluster {
@@ -66,6 +68,29 @@ fn after_a_failover_no_record_is_repeated_early_or_out_of_order() {
     fail_over(&new);
     assert_has_settings(&new);
     finish_work(&new, "t");
+}
+
+#[test]
+fn an_undo_after_a_failover_returns_the_jobs_that_the_source_has_dropped() {
+    let (mut old, (new, _bucket)) = (working(&[]), start_tiered(3));
+    follow(&new, "create", &old, "--prefix east.");
+    old.run("topic trim t --all --yes");
+    continue_work(&old, "t");
+    until_current(&new);
+    // The link moves the group once more, past a job that was not dropped.
+    continue_work(&old, "t");
+    until_current(&new);
+    until("the trim", || list(&mut leader(&new, "east.t"), "east.t", EARLIEST, 11).offset.0 == 4);
+    let restore = |copy: &str| {
+        let restored = new.json(&format!("topic restore east.t --as {copy}"));
+        assert_eq!(restored["groups"][0]["offsets"], json!({ "0": 0 }), "{copy} the failover");
+    };
+    restore("before");
+    old.node(1).kill();
+    fail_over(&new);
+    restore("after");
+    finish_work(&new, "before");
+    finish_work(&new, "after");
 }
 
 #[test]

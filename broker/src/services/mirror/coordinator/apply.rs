@@ -17,10 +17,12 @@ use super::{groups, share_states};
 
 const CHANGED_TOGETHER: usize = 64;
 
+/// `deleted` is from [`share_states::read_deleted`].
 pub(super) async fn plan_and_apply(
     planner: &mut LinkPlanner<LetterNotes>,
     round: Round<'_>,
     source: Result<&Admin, String>,
+    deleted: &LogStarts,
 ) -> Result<(), String> {
     let progress = round.progress().await;
     if let Err(why) = round.sync_records(&planner.release(round.view, &progress)).await {
@@ -54,7 +56,8 @@ pub(super) async fn plan_and_apply(
     let noted = letter_notes::write(round, plan.attached.iter().flatten(), &progress).await;
     let mut outcomes = Vec::new();
     for changes in plan.changes.chunks(CHANGED_TOGETHER) {
-        outcomes.extend(join_all(changes.iter().map(|it| change(round, it, &listing))).await);
+        let changes = changes.iter().map(|it| change(round, it, &listing, deleted));
+        outcomes.extend(join_all(changes).await);
     }
 
     let conclusion = planner.conclude(&reading, plan, outcomes, noted.err());
@@ -92,7 +95,12 @@ async fn read_starts(
     (here.await, there.await)
 }
 
-async fn change(round: Round<'_>, change: &GroupChange, local: &GroupListing) -> ChangeOutcome {
+async fn change(
+    round: Round<'_>,
+    change: &GroupChange,
+    local: &GroupListing,
+    deleted: &LogStarts,
+) -> ChangeOutcome {
     let (link, group) = (&round.view.name, &change.id);
     let mut outcome = ChangeOutcome::Committed;
     if !change.deleted.is_empty() {
@@ -101,7 +109,7 @@ async fn change(round: Round<'_>, change: &GroupChange, local: &GroupListing) ->
     }
     if !change.offsets.is_empty() && outcome == ChangeOutcome::Committed {
         outcome = match change.is_share {
-            true => share_states::commit(round, change, local.groups.get(group))
+            true => share_states::commit(round, change, local.groups.get(group), deleted)
                 .await
                 .unwrap_or_else(|code| ChangeOutcome::Failed(code.to_string())),
             false => groups::commit(round.local, group, false, &change.offsets).await,

@@ -10,7 +10,7 @@ use milena_client::admin::Admin;
 use milena_client::client::Topics;
 use milena_client::metadata::Metadata;
 use milena_cluster::mirror::ledger::LedgerRevision;
-use milena_cluster::mirror::plan::reading::{LinkageReading, SourceReading};
+use milena_cluster::mirror::plan::reading::{LinkageReading, LogStarts, SourceReading};
 use milena_cluster::mirror::plan::{IDLE_PAUSE, LinkPlanner};
 use milena_cluster::mirror::settings::LinkSettings;
 use milena_cluster::mirror::view::{LinkView, LinkedTopic};
@@ -27,7 +27,7 @@ use super::letter_notes::{LetterNotes, NoteCopier};
 use super::round::{OFFSETS_TOPIC, Round, Schedule};
 use super::share_settings::ShareSettingsCopier;
 use super::topics::TopicKeeper;
-use super::{access, apply, fence, watch};
+use super::{access, apply, fence, share_states, watch};
 
 const MAX_RETRY_PAUSE: Duration = Duration::from_secs(5);
 const WATCH_INTERVAL: Duration = Duration::from_secs(2);
@@ -50,6 +50,8 @@ struct Coordinator {
     topics: TopicKeeper,
     planner: LinkPlanner<LetterNotes>,
     known_ranges: KnownRanges,
+    /// From the source, and not older than any of its groups in the planner.
+    deleted: LogStarts,
     share_settings: ShareSettingsCopier,
     letter_notes: NoteCopier,
     read_source: Schedule,
@@ -113,7 +115,7 @@ impl Coordinator {
         if self.planner.is_busy(view) {
             let source = self.source.as_ref().map(|(admin, _)| admin);
             let source = read.clone().and(source.ok_or_else(|| "it is not connected".to_owned()));
-            applied = apply::plan_and_apply(&mut self.planner, round, source).await;
+            applied = apply::plan_and_apply(&mut self.planner, round, source, &self.deleted).await;
         }
         self.source.take_if(|_| read.is_err());
         self.report_plan();
@@ -239,6 +241,7 @@ impl Coordinator {
             self.topics.sync(round, source.client(), &metadata, &mut self.report).await?;
         self.share_settings.sync(round, source, &groups, &mut self.report).await?;
         let GroupReading { source: mut listing, local, .. } = groups;
+        self.deleted = share_states::read_deleted(round, source, &metadata, &listing).await;
         let coordinators = metadata.topic(OFFSETS_TOPIC);
         if coordinators.is_some_and(|it| it.partitions.iter().any(|it| it.leader.is_none())) {
             listing.failure = Some("a group coordinator of the source is offline".into());

@@ -1,8 +1,8 @@
 //! The jobs that were deleted before a group finished them, which an undo gives back to it.
 //!
 //! The start offset passes them like finished ones. The coordinator tells them apart by the log
-//! start offset that comes with each write of a leader. A seek comes without one, so all jobs that
-//! it passes count until the next such write.
+//! start offset that comes with each write of a leader, or of a link. A seek comes without one, so
+//! all jobs that it passes count until the next such write.
 
 use milena_cluster::finished_ranges::{FinishedRange, FinishedRanges};
 use milena_protocol::ids::{Offset, Timestamp};

@@ -123,7 +123,8 @@ impl ShareCoordinator {
             ShareStateOperation::Finished(max_bytes) => {
                 let none =
                     ShareState { finished: Some(FinishedRanges::default()), ..ShareState::ABSENT };
-                return Ok(stored.map_or(none, |it| it.read_finished(max_bytes)));
+                let counts_seeks = self.may_undo_seek(&key);
+                return Ok(stored.map_or(none, |it| it.read_finished(max_bytes, counts_seeks)));
             }
             ShareStateOperation::Read(leader_epoch) => {
                 outputs.extend(fence(&key, existing?, leader_epoch)?.map(append));
@@ -170,7 +171,8 @@ impl ShareCoordinator {
         Ok(())
     }
 
-    /// Whether an undo may give back the jobs that a seek passes. A link passes finished ones.
+    /// Whether an undo may give back the jobs that a seek passes. A link passes deleted ones with
+    /// a write, and only finished ones with a seek.
     fn may_undo_seek(&self, key: &SharePartitionKey) -> bool {
         self.metadata.is_upgrade_finished()
             && BucketOwner::of(&self.metadata).is_some()

@@ -104,14 +104,15 @@ impl StoredState {
         ShareState { retries, ..self.head.state.clone() }
     }
 
-    pub(super) fn read_finished(&self, max_bytes: usize) -> ShareState {
+    pub(super) fn read_finished(&self, max_bytes: usize, counts_seeks: bool) -> ShareState {
         let pack = || FinishedRanges::pack(&mut self.batches.iter().filter_map(finished_range));
         let mut finished = self.finished.get_or_init(pack).clone();
         if finished.packed.len() > max_bytes {
             finished.packed.clear();
         }
         // Until a leader writes, they include all jobs that a seek has passed.
-        let dropped = self.head.state.is_start_reached.then_some(&self.dropped.ranges.packed);
+        let is_exact = self.head.state.is_start_reached || !counts_seeks;
+        let dropped = is_exact.then_some(&self.dropped.ranges.packed);
         let dropped = dropped.filter(|it| it.len() <= max_bytes).cloned().unwrap_or_default();
         ShareState { finished: Some(finished), dropped, ..self.head.state.clone() }
     }

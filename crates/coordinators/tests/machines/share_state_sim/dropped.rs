@@ -3,6 +3,7 @@
 use std::ops::Range;
 
 use milena_cluster::finished_ranges::FinishedRanges;
+use milena_cluster::metadata::image::NEWEST_LEVEL;
 use milena_coordinators::share::coordinator::{ShareStateOperation, ShareStateStart};
 use milena_coordinators::share::state::{
     DeliveryState, RemovalWindow, ShareStateChange, StateBatch,
@@ -19,10 +20,14 @@ struct Queue {
 }
 
 impl Queue {
-    /// A group at offset 0 that has finished the jobs 2 and 3.
     fn new() -> Self {
+        Self::at_level(NEWEST_LEVEL)
+    }
+
+    /// A group at offset 0 that has finished the jobs 2 and 3.
+    fn at_level(level: i16) -> Self {
         let mut queue = Self { world: ShareStateSimulation::new(0, false), state_epoch: 0 };
-        queue.world.use_bucket();
+        queue.world.use_bucket(level);
         queue.seek(0);
         let mut finished = change(1, 0);
         let (first, last, state) = (Offset(2), Offset(3), DeliveryState::Acknowledged);
@@ -80,6 +85,33 @@ fn a_seek_drops_only_the_deleted_jobs_that_it_passes() {
     queue.seek(6);
     queue.write(6, Some(20));
     assert_eq!(queue.dropped(), [0..2, 4..6], "a seek back");
+}
+
+#[test]
+fn a_seek_stores_no_dropped_jobs_while_a_rollback_is_possible() {
+    let records = [NEWEST_LEVEL - 1, NEWEST_LEVEL].map(|level| {
+        let mut queue = Queue::at_level(level);
+        let before = queue.world.log_len();
+        queue.seek(20);
+        queue.world.log_len() - before
+    });
+    assert_eq!(records, [1, 2], "the reset, and only at the newest level the jobs");
+}
+
+#[test]
+fn a_copy_drops_the_deleted_jobs_that_the_source_has_passed() {
+    for (source_start, log_start, expected) in
+        [(10, 8, "[0..2, 4..8]"), (6, 8, "[0..2, 4..6]"), (0, 8, "[]"), (10, 0, "[]")]
+    {
+        let mut queue = Queue::new();
+        let own = queue.world.ask(&key(0), ShareStateOperation::Finished(usize::MAX)).unwrap();
+        let window = RemovalWindow { log_start: Offset(log_start), undo_ms: UNDO_MS };
+        if let Some(it) = own.change_past_removal(own.leader_epoch, Offset(source_start), window) {
+            queue.world.ask(&key(0), ShareStateOperation::Write(it)).unwrap();
+        }
+        let dropped = format!("{:?}", queue.dropped());
+        assert_eq!(dropped, expected, "at {source_start}, in a log from {log_start}");
+    }
 }
 
 #[test]

@@ -7,9 +7,7 @@ use std::time::Duration;
 use milena_cluster::coordinator::{
     CoordinatorMachine, CoordinatorOutput, CoordinatorRecord, RequestTicket,
 };
-use milena_cluster::metadata::image::{
-    ConfigResource, MILENA_VERSION, MetadataImage, NEWEST_LEVEL,
-};
+use milena_cluster::metadata::image::{ConfigResource, MILENA_VERSION, MetadataImage};
 use milena_cluster::metadata::private::BUCKET;
 use milena_cluster::time::{ClockReading, MonotonicTime};
 use milena_coordinators::share::coordinator::{
@@ -345,9 +343,9 @@ impl ShareStateSimulation {
         self.change_metadata(FeatureLevelRecord { name, feature_level }.into());
     }
 
-    /// Makes it a cluster in which removals can be undone.
-    pub fn use_bucket(&mut self) {
-        self.raise_level(NEWEST_LEVEL);
+    /// Makes it a cluster in which removals can be undone, from the newest level on.
+    pub fn use_bucket(&mut self, level: i16) {
+        self.raise_level(level);
         let owner = format!("0:{STATES_TOPIC}");
         self.change_metadata(BUCKET.text_record("owner", Some(&owner)));
     }
