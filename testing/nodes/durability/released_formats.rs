@@ -155,6 +155,8 @@ fn check_teams_and_undo(broker: &Process) {
     let copy = broker.json("topic restore trimmed --as whole");
     assert_eq!(copy["groups"][0]["offsets"]["0"], 2, "{copy}");
     assert_eq!([records(broker, "deleted"), records(broker, "whole")], [numbers(10), numbers(10)]);
+    let queue = broker.json("topic restore dropped --dry-run --as jobs-again");
+    assert_eq!(queue["groups"][0]["offsets"]["0"], 2, "{queue}");
     broker.run("topic restore pay.earlier --dry-run");
     // It fails for private metadata that cannot be read.
     broker.until_success("cluster health");
