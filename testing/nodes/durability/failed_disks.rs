@@ -150,7 +150,8 @@ fn a_response_whose_segment_is_truncated_is_never_completed() {
 
     truncate(&segment(data.path(), "orders"));
     assert_eq!(fetch_count(connection, "orders"), Err(ErrorCode::KAFKA_STORAGE_ERROR));
-    assert!(slow.frame().is_none());
+    let whole = slow.frame().map(|it| (it.len(), it.iter().filter(|byte| **byte == 0).count()));
+    assert_eq!(whole, None, "the bytes of a whole response, and the zeros among them");
     assert_eq!(create(connection, "other", 1, &[]), ErrorCode::NONE);
 }
 

@@ -1,8 +1,10 @@
 //! Chooses free ports for programs whose settings need them before they start.
 
-use std::io::ErrorKind;
-use std::net::{Ipv4Addr, TcpListener};
+use std::io::{self, ErrorKind};
+use std::net::{Ipv4Addr, SocketAddrV4};
 use std::sync::atomic::{AtomicU16, Ordering};
+
+use socket2::{Domain, Socket, Type};
 
 use crate::check::{TaskError, TaskResult};
 
@@ -20,12 +22,19 @@ pub fn free_port() -> TaskResult<u16> {
         let place = GIVEN.fetch_add(1, Ordering::Relaxed) % COUNT;
         let port = FIRST + (begin + place) % COUNT;
         // In a new network namespace loopback is still down, and every port is free.
-        let bound = TcpListener::bind((Ipv4Addr::LOCALHOST, port));
-        if !bound.is_err_and(|error| error.kind() == ErrorKind::AddrInUse) {
+        if !probe(port).is_err_and(|error| error.kind() == ErrorKind::AddrInUse) {
             return Ok(port);
         }
     }
     Err(TaskError::new("no free port"))
+}
+
+/// Binds without listening. A child that another thread is starting holds a copy of the socket for
+/// a moment, and a listening one would keep the port from its user.
+fn probe(port: u16) -> io::Result<()> {
+    let socket = Socket::new(Domain::IPV4, Type::STREAM, None)?;
+    socket.set_reuse_address(true)?;
+    socket.bind(&SocketAddrV4::new(Ipv4Addr::LOCALHOST, port).into())
 }
 
 /// Returns `count` free ports.

@@ -248,7 +248,13 @@ impl Connection {
     pub fn is_silent(&mut self) -> bool {
         let stream = &self.stream;
         stream.set_read_timeout(Some(Duration::from_millis(200))).expect("a timeout");
-        let peeked = stream.peek(&mut [0]);
+        // With a timeout, even an ignored signal can interrupt it, such as that of a child's exit.
+        let peeked = loop {
+            match stream.peek(&mut [0]) {
+                Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
+                peeked => break peeked,
+            }
+        };
         stream.set_read_timeout(Some(TIMEOUT)).expect("a timeout");
         peeked.is_err_and(|error| error.kind() == io::ErrorKind::WouldBlock)
     }
