@@ -6,8 +6,8 @@ const { once } = require("node:events");
 const { Provider } = require("oidc-provider");
 
 const CLIENT = { id: "console", secret: "a secret/with+signs" };
-/** The token of `brief` ends after this many seconds. */
-const BRIEF_SECONDS = 5;
+/** The token of `brief` ends after this many seconds. A sign-in on a busy machine takes five. */
+const BRIEF_SECONDS = 15;
 
 /** `many` is in so many groups that its token needs several cookies. */
 function groupsOf(user) {

@@ -67,6 +67,9 @@ def report(suite: str, results: dict[str, bool], output: str) -> None:
 
 
 def junit_results(file: Path) -> dict[str, bool]:
+    """Returns none if the tests have not started, so that the report shows why."""
+    if not file.exists():
+        return {}
     cases = ElementTree.parse(file).iter("testcase")
     return {
         f"{case.get('classname')}.{case.get('name')}": not {"failure", "error"}
