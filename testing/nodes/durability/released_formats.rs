@@ -59,6 +59,11 @@ fn fast_writes_of_format_4_open_whole() {
 }
 
 #[test]
+fn fast_writes_of_format_7_open_whole() {
+    check_fast_writes("format-7-fast-writes");
+}
+
+#[test]
 fn format_4_opens_whole() {
     check_directory(&Site::in_directory(unpack("format-4")));
 }
