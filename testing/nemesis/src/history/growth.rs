@@ -1,7 +1,8 @@
 //! Checks the samples of a soak: was everything used, and did the use of resources stay flat?
 //!
-//! Time is counted in retention periods. After the warm-up, the median of one period is compared
-//! with that of the last one. For a process that has run for long enough, both are from its life.
+//! Time is counted in retention periods. After the warm-up, the lowest sample of one period is
+//! compared with that of the last one: a leak raises it, and segments that await their compaction
+//! do not. For a process that has run for long enough, both are from its life.
 
 use std::collections::BTreeMap;
 
@@ -41,11 +42,9 @@ pub fn check(samples: &[Sample]) -> (String, Vec<String>) {
     let mut table = String::new();
     for subject in last.usage.keys() {
         let value = |it: &Sample, measure: &str| it.usage.get(subject)?.get(measure).copied();
-        let median = |measure: &str, start: f64| {
+        let lowest = |measure: &str, start: f64| {
             let period = samples.iter().filter(|it| (start..=start + 1.0).contains(&it.periods));
-            let mut values: Vec<f64> = period.filter_map(|it| value(it, measure)).collect();
-            values.sort_by(f64::total_cmp);
-            values.get(values.len() / 2).copied()
+            period.filter_map(|it| value(it, measure)).min_by(f64::total_cmp)
         };
         let first = samples.iter().find(|it| value(it, "pid") == value(last, "pid"));
         let settled = WARM_UP_PERIODS.max(first.unwrap_or(last).periods + 0.5);
@@ -55,8 +54,8 @@ pub fn check(samples: &[Sample]) -> (String, Vec<String>) {
             let start = if is_reset && is_long_lived { settled } else { WARM_UP_PERIODS };
             // A long fault leaves a gap between two samples.
             let start = samples.iter().find(|it| it.periods >= start).unwrap_or(last).periods;
-            let medians = median(measure, start).zip(median(measure, last.periods - 1.0));
-            let Some((early, late)) = medians else { continue };
+            let both = lowest(measure, start).zip(lowest(measure, last.periods - 1.0));
+            let Some((early, late)) = both else { continue };
             table += &format!(" {measure} {early:.0} to {late:.0};");
             if late > early * GROWTH + margin {
                 violations.push(format!("{subject}: {measure} grew from {early:.1} to {late:.1}"));

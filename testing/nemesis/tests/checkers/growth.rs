@@ -23,6 +23,13 @@ fn a_leak_of_4_kib_per_second_fails() {
 }
 
 #[test]
+fn a_backlog_that_is_always_cleared_passes() {
+    // The pauses between two cleanings become longer.
+    let memory = |at: f64| 30.0 + at % if at < 3_600.0 { 60.0 } else { 300.0 };
+    assert_eq!(violations(7_200, memory, |at| at), [""; 0]);
+}
+
+#[test]
 fn a_run_that_is_too_short_fails() {
     assert!(violations(1_500, |_| 30.0, |at| at)[0].contains("cannot be judged"));
 }
