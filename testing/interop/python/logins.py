@@ -37,16 +37,19 @@ class Login(TypedDict):
 
 
 class Warnings(logging.Handler):
-    """The first failure in each thread. kafka-python only logs why it cannot connect."""
+    """The failures in each thread. kafka-python only logs why it cannot connect.
+
+    An attempt loses the cause if a busy machine lets it read only after the connection's close.
+    """
 
     def __init__(self) -> None:
         super().__init__(logging.WARNING)
-        self.first = threading.local()
+        self.failures = threading.local()
 
     def emit(self, record: logging.LogRecord) -> None:
         text = record.getMessage()
-        if not hasattr(self.first, "text") and text.startswith("Bootstrap connection"):
-            self.first.text = text
+        if text.startswith("Bootstrap connection"):
+            self.failures.text = f"{getattr(self.failures, 'text', '')} {text}"
 
 
 WARNINGS = Warnings()
@@ -83,7 +86,7 @@ def kafka_python(login: Login) -> Connection:
     try:
         producer = kafka.KafkaProducer(**settings, bootstrap_timeout_ms=5000)
     except kafka.errors.KafkaTimeoutError as error:
-        raise TimeoutError(WARNINGS.first.text) from error
+        raise TimeoutError(WARNINGS.failures.text) from error
     consumer = kafka.KafkaConsumer(**settings, auto_offset_reset="earliest", fetch_max_wait_ms=10)
     partition = kafka.TopicPartition(login["topic"], 0)
     consumer.assign([partition])
