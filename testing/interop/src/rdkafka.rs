@@ -27,14 +27,15 @@ const LIMIT: Duration = Duration::from_secs(2400);
 const BUILD_LIMIT: Duration = Duration::from_secs(600);
 /// The version of Apache Kafka that the tests assume.
 const VERSION: &str = "4.4.0";
-/// Options that build librdkafka without TLS and the like.
-const WITHOUT: [&str; 5] =
-    ["--disable-ssl", "--disable-gssapi", "--disable-sasl", "--disable-curl", "--disable-zstd"];
+/// GCC rejects a template of RapidJSON 1.1 that nothing uses, and tests would skip themselves.
+const BUILD_OPTIONS: [&str; 4] =
+    ["--disable-gssapi", "--disable-sasl", "--disable-curl", "--CXXFLAGS=-Wno-template-body"];
 /// The functions with which the tests create a topic; see `three_copies.c`.
 const WRAPPED: [&str; 3] =
     ["test_create_topic", "test_create_topic_wait_exists", "test_admin_create_topic"];
 /// The settings of the nodes, as in librdkafka's own scripts.
-const SETTINGS: [&str; 3] = [
+const SETTINGS: [&str; 4] = [
+    "group.share.min.record.lock.duration.ms=1000",
     "num.partitions=4",
     "log.retention.bytes=1000000000",
     "replica.selector.class=org.apache.kafka.common.replica.RackAwareReplicaSelector",
@@ -47,6 +48,9 @@ const WITHOUT_CREATION: (&str, &str) = ("noautocreate", "auto.create.topics.enab
 const CONFIGURATION: &str = "broker.address.family=v4\ntest.timeout.multiplier=2\n";
 /// The name of the older group protocol.
 const CLASSIC: &str = "classic";
+/// The tests of share groups, which have a round of their own. Quick mode skips all their parts.
+const SHARE_TESTS: &str = "0170,0171,0172,0173,0174,0175,0176,0177,0178,0179,0180,0181,0184,0185";
+const SHARE: &str = "share";
 /// The package with the source.
 const PACKAGE: &str = "rdkafka-sys";
 /// The first row of the runner's summary, which is not a test.
@@ -64,7 +68,7 @@ const EXCLUDED_TESTS: [(&str, &str); 8] = [
     ("0150", "asks a mock broker"),
 ];
 /// Tests that may skip themselves, with the reason.
-const SKIPPED: [(&str, &str); 8] = [
+const SKIPPED: [(&str, &str); 7] = [
     ("0084", "unfinished for consumer groups"),
     ("0092", "its record format is gone since Apache Kafka 4.0"),
     ("0097", "needs TLS"),
@@ -72,7 +76,6 @@ const SKIPPED: [(&str, &str); 8] = [
     ("0132", "is of classic groups"),
     ("0135", "needs SASL"),
     ("0142", "needs SASL"),
-    ("0153", "is of consumer groups"),
 ];
 /// Tests that are incomplete in quick mode.
 const WHOLE: &str = "0018,0019,0022,0026,0030,0050,0061,0082,0089,0098,0102,0113,0122,0132,0137";
@@ -197,12 +200,12 @@ struct LibrdkafkaTestRun {
     name: &'static str,
     /// The runner's name for the scenario.
     scenario: &'static str,
-    /// The group protocol.
+    /// The protocol of consumer groups, or [`SHARE`].
     groups: &'static str,
     expected_passes: usize,
 }
 
-const ROUNDS: [LibrdkafkaTestRun; 3] = [
+const ROUNDS: [LibrdkafkaTestRun; 4] = [
     LibrdkafkaTestRun {
         name: "classic groups",
         scenario: DEFAULT,
@@ -213,7 +216,13 @@ const ROUNDS: [LibrdkafkaTestRun; 3] = [
         name: "consumer groups",
         scenario: DEFAULT,
         groups: "consumer",
-        expected_passes: 103,
+        expected_passes: 102,
+    },
+    LibrdkafkaTestRun {
+        name: "share groups",
+        scenario: DEFAULT,
+        groups: SHARE,
+        expected_passes: 14,
     },
     LibrdkafkaTestRun {
         name: "no creation by use",
@@ -253,6 +262,7 @@ impl LibrdkafkaTestRun {
         let configuration = tools.join("test.conf");
         let address = server.address();
         write(&configuration, &format!("bootstrap.servers={address}\n{CONFIGURATION}"))?;
+        let protocol = if self.groups == SHARE { "consumer" } else { self.groups };
         let runner = || {
             // After a failed test the runner ends with `abort`, which discards a buffered summary.
             ExternalProgram::new("stdbuf", LIMIT)
@@ -262,36 +272,48 @@ impl LibrdkafkaTestRun {
                 .env("RDKAFKA_TEST_CONF", &configuration)
                 .env("TEST_KAFKA_VERSION", VERSION)
                 .env("TEST_SCENARIO", self.scenario)
-                .env("TEST_CONSUMER_GROUP_PROTOCOL", self.groups)
+                .env("TEST_CONSUMER_GROUP_PROTOCOL", protocol)
                 .env("KAFKA_PATH", tools)
                 .env("BROKERS", address)
                 .env("LD_LIBRARY_PATH", "../src:../src-cpp")
                 .current_dir(tests)
                 .display_name("librdkafka's tests")
         };
+        let log_name = format!("librdkafka-own-{}-{}.log", self.scenario, self.groups);
+        let log = place.installed.join(log_name);
+        let mut said =
+            ProgramOutput { is_success: true, stdout: String::new(), stderr: String::new() };
+        for run in self.runs(runner) {
+            said += run.output()?;
+            // After each run, so that it shows how far an interrupted suite has come.
+            write(&log, &format!("{}{}", said.stderr, said.stdout))?;
+        }
+        self.check_summary(&said, checks).map_err(|failure| {
+            TaskError::new(format!("{failure}\nthe whole output is in {}", log.display()))
+        })
+    }
+
+    fn runs(&self, runner: impl Fn() -> ExternalProgram) -> Vec<ExternalProgram> {
+        if self.groups == SHARE {
+            return vec![runner().arg("-p3").env("TESTS", SHARE_TESTS)];
+        }
         let mut whole = vec![WHOLE];
         if self.groups == CLASSIC {
             whole.push(WHOLE_IF_CLASSIC);
         }
         let mut apart: Vec<&str> = EXCLUDED_TESTS.iter().map(|(number, _)| *number).collect();
-        apart.extend([ALONE, ADMIN]);
+        apart.extend([ALONE, ADMIN, SHARE_TESTS]);
         apart.extend(&whole);
-        let quick = runner().args(["-Q", "-p5"]).env("TESTS_SKIP", apart.join(","));
-        let mut said = quick.output()?;
-        said += runner().arg("-p5").env("TESTS", whole.join(",")).output()?;
+        let mut runs = vec![
+            runner().args(["-Q", "-p5"]).env("TESTS_SKIP", apart.join(",")),
+            runner().arg("-p5").env("TESTS", whole.join(",")),
+        ];
         let alone = |tests: &str| runner().arg("-p1").env("TESTS", tests);
         if self.scenario == DEFAULT {
-            said += alone(ALONE).output()?;
-            for part in ADMIN_PARTS {
-                said += alone(ADMIN).env("SUBTESTS", part).output()?;
-            }
+            runs.push(alone(ALONE));
+            runs.extend(ADMIN_PARTS.map(|part| alone(ADMIN).env("SUBTESTS", part)));
         }
-        let log_name = format!("librdkafka-own-{}-{}.log", self.scenario, self.groups);
-        let log = place.installed.join(log_name);
-        write(&log, &format!("{}{}", said.stderr, said.stdout))?;
-        self.check_summary(&said, checks).map_err(|failure| {
-            TaskError::new(format!("{failure}\nthe whole output is in {}", log.display()))
-        })
+        runs
     }
 
     /// Counts the tests that passed, and reports the others.
@@ -361,7 +383,7 @@ fn build_tests(place: &TestEnvironment) -> TaskResult<PathBuf> {
     let sources = sources(place)?;
     let copy = place.installed.join("librdkafka");
     let mark = copy.join("compiled");
-    let wanted = format!("{} {CORRECTIONS:?}", sources.display());
+    let wanted = format!("{} {BUILD_OPTIONS:?} {CORRECTIONS:?}", sources.display());
     let tests = copy.join("tests");
     if fs::read_to_string(&mark).is_ok_and(|found| found == wanted) {
         return Ok(tests);
@@ -369,10 +391,10 @@ fn build_tests(place: &TestEnvironment) -> TaskResult<PathBuf> {
     if copy.exists() {
         fs::remove_dir_all(&copy).map_err(TaskError::context("cannot clear librdkafka"))?;
     }
-    packages::rapidjson(place)?;
+    packages::librdkafka_headers(place)?;
     step("cp").arg("--recursive").arg(&sources).arg(&copy).run_for_stdout()?;
     correct_tests(&tests)?;
-    step("./configure").args(WITHOUT).current_dir(&copy).run_for_stdout()?;
+    step("./configure").args(BUILD_OPTIONS).current_dir(&copy).run_for_stdout()?;
     step("make").args(["-j2", "libs"]).current_dir(&copy).run_for_stdout()?;
     let three_copies = copy.join("three_copies.o");
     let own = place.sources("librdkafka").join("three_copies.c");

@@ -273,7 +273,7 @@ pub const SUITES: &[InteropSuite] = &[
     on_own_nodes(
         "librdkafka-own",
         rdkafka::run,
-        "librdkafka's own tests: three nodes, both kinds of groups",
+        "librdkafka's own tests: three nodes, classic, consumer and share groups",
     )
     .on_request(),
 ];

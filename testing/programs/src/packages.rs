@@ -88,25 +88,27 @@ pub fn kcat(place: &TestEnvironment) -> TaskResult {
     if is_there { Ok(()) } else { apt_install("kcat") }
 }
 
-/// Installs the RapidJSON headers, without which some of librdkafka's tests are not compiled.
-pub fn rapidjson(place: &TestEnvironment) -> TaskResult {
+/// Installs the headers without which some of librdkafka's tests fail, or are not compiled.
+pub fn librdkafka_headers(place: &TestEnvironment) -> TaskResult {
     let _alone = lock(place)?;
-    let is_there = Path::new("/usr/include/rapidjson/rapidjson.h").exists();
-    if is_there { Ok(()) } else { apt_install("rapidjson-dev") }
+    install_missing(&["libssl-dev", "libzstd-dev", "rapidjson-dev"])
 }
 
 /// Installs MIT's KDC, tools and headers, librdkafka's plug-in for them, and a clock that lies.
 pub fn kerberos(place: &TestEnvironment) -> TaskResult {
     let _alone = lock(place)?;
-    let packages = [
+    install_missing(&[
         "krb5-kdc",
         "krb5-admin-server",
         "libkrb5-dev",
         "libsasl2-modules-gssapi-mit",
         "libfaketime",
-    ];
+    ])
+}
+
+fn install_missing(packages: &[&str]) -> TaskResult {
     let is_missing = |package: &&str| !Path::new("/usr/share/doc").join(package).exists();
-    packages.into_iter().filter(is_missing).try_for_each(apt_install)
+    packages.iter().copied().filter(is_missing).try_for_each(apt_install)
 }
 
 /// Installs the tools that unpack and run images, and boot a system from a directory.
