@@ -35,6 +35,8 @@ const LOG_INTERVAL: Duration = Duration::from_secs(10);
 pub(super) struct NewNode<'a> {
     pub(super) config: &'a Config,
     pub(super) servers: &'a [HostPort],
+    /// The index of the server that its settings show to be itself.
+    pub(super) own_server: Option<usize>,
     pub(super) dialer: NodeDialer,
     /// Its `node.id`; −1 if it has none yet.
     pub(super) node_id: NodeId,
@@ -70,7 +72,7 @@ impl NewNode<'_> {
             Some(ballot) => ballot.vote,
             None => self.cast_new_vote()?,
         };
-        let mut formation = ClusterFormation::new(vote, self.servers.len());
+        let mut formation = self.formation(vote);
         let (say, said) = watch::channel(AnnouncedVote { node_id: self.node_id, vote });
         let desk = Arc::new(FormationDesk::new(self.config, said));
         let mut reception = formation_server::open(bound, &desk).map_err(JoinError::Io)?;
@@ -96,8 +98,7 @@ impl NewNode<'_> {
                 let vote = match output {
                     FormationOutput::PersistVote(vote) => self.keep(vote, false)?,
                     FormationOutput::StartOver => {
-                        formation =
-                            ClusterFormation::new(self.cast_new_vote()?, self.servers.len());
+                        formation = self.formation(self.cast_new_vote()?);
                         formation.vote()
                     }
                     FormationOutput::FormCluster => {
@@ -123,6 +124,10 @@ impl NewNode<'_> {
                 wait.rest(has_changed),
             ));
         }
+    }
+
+    fn formation(&self, vote: FormationVote) -> ClusterFormation {
+        ClusterFormation::new(vote, self.servers.len(), self.own_server)
     }
 
     /// Votes for itself, under an id that no other node has.
@@ -227,19 +232,18 @@ impl FormationWait {
         why: String,
     ) -> Result<(), JoinError> {
         let now = Instant::now();
-        let responses = formation.responses();
-        let is_listed = responses.iter().any(|response| formation.is_own(response));
-        if now >= self.deadline && !is_listed {
+        if now >= self.deadline && !formation.is_server() {
             return Err(JoinError::Unreachable { servers: node.servers.to_vec(), why });
         }
-        if now >= self.log_at {
-            let silent = node.servers.iter().zip(responses);
-            let silent = silent.filter(|(_, response)| **response == BootstrapResponse::Silence);
-            let silent: Vec<String> = silent.map(|(server, _)| server.to_string()).collect();
+        let silent = formation.silent_servers().filter_map(|place| node.servers.get(place));
+        let silent: Vec<String> = silent.map(HostPort::to_string).collect();
+        if now >= self.log_at && !silent.is_empty() {
             warn!(
                 no_answer = silent.join(", "),
                 why,
-                "waiting for a majority of controller.quorum.bootstrap.servers to form a cluster"
+                "waiting for all servers in --join or controller.quorum.bootstrap.servers, \
+                 because a silent one may have a cluster already; start each as a controller with \
+                 this list, and if one is this node, put its address into advertised.listeners"
             );
             self.log_at = now + LOG_INTERVAL;
         }

@@ -2,6 +2,7 @@
 //! the quorum's bootstrap servers.
 
 use std::collections::BTreeSet;
+use std::net::SocketAddr;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
@@ -130,8 +131,7 @@ pub fn resolve_cluster<'a>(
                 }
                 FormationDecision::Join { servers: others, is_listed } => {
                     // In Kubernetes, a node's own name may resolve later than those of the others.
-                    let is_named =
-                        config.advertised_listeners.values().any(|own| others.contains(own));
+                    let is_named = others.iter().any(|it| is_own_entry(it, config, joining.bound));
                     (servers, config.quorum.is_listed) = (others, is_listed || is_named);
                 }
             }
@@ -210,12 +210,23 @@ async fn agree_on_founder(
     let node = NewNode {
         config,
         servers,
+        own_server: servers.iter().position(|it| is_own_entry(it, config, joining.bound)),
         dialer: NodeDialer::new(PeerPurpose::Formation, config),
         node_id: config.node_id.or(joining.node_id).unwrap_or(NodeId::NONE),
         directory: joining.directory,
         patience: config.get(broker_keys::INITIAL_BROKER_REGISTRATION_TIMEOUT_MS),
     };
     node.decide(joining.bound).await
+}
+
+/// Whether a listed server is this node, although the node may not reach it: behind NAT, or because
+/// this machine resolves its own name to loopback, as Debian does.
+fn is_own_entry(server: &HostPort, config: &Config, bound: &[BoundListener]) -> bool {
+    let resolves_to_loopback =
+        || server.bind_addresses().is_ok_and(|all| all.iter().any(|it| it.ip().is_loopback()));
+    let has_port = |own: SocketAddr| own.port() == server.port && !own.ip().is_loopback();
+    config.advertised_listeners.values().any(|own| own == server)
+        || (bound.iter().any(|own| has_port(own.address)) && resolves_to_loopback())
 }
 
 /// Returns the servers to query for the cluster. Configured voters derive the cluster id from their

@@ -358,11 +358,10 @@ fn nodes_that_list_each_other_form_one_cluster() {
     assert_eq!(cluster_ids(&cluster).len(), 1);
 
     let mut cluster = Cluster::listed(3, &[]);
-    cluster.start_in_turn(&[3, 1], Duration::from_millis(300));
-    let first = cluster_ids(&cluster);
-    cluster.node(2).start();
+    cluster.start_in_turn(&[3, 1, 2], Duration::from_millis(300));
     cluster.until_voters(&[1, 2, 3]);
-    assert_eq!(cluster_ids(&cluster), first);
+    let first = cluster_ids(&cluster);
+    assert_eq!(first.len(), 1);
     cluster.kill_all();
     cluster.start_all();
     cluster.until_voters(&[1, 2, 3]);
@@ -414,7 +413,7 @@ fn a_kill_while_a_cluster_forms_leaves_one_cluster() {
 /// Covers a node that is killed after it found its cluster and before it marked its directory.
 #[test]
 fn a_kill_before_the_first_start_ends_keeps_the_vote() {
-    let mut cluster = Cluster::listed(3, &[]);
+    let mut cluster = Cluster::partly_listed(3, 2, &[]);
     cluster.start_in_turn(&[1, 2], Duration::ZERO);
     cluster.until_voters(&[1, 2]);
     let record = "servers=127.0.0.1:1\nwants.vote=true\nlisted=true\n";

@@ -48,16 +48,21 @@ pub enum FormationOutput {
 pub struct ClusterFormation {
     vote: FormationVote,
     responses: Vec<BootstrapResponse>,
+    /// The server that is this node by its settings.
+    own: Option<usize>,
     /// The number of responses from each server since all servers became new nodes and none is the
     /// candidate.
     without_candidate: Vec<u8>,
 }
 
 impl ClusterFormation {
-    /// A node with its persisted vote and the length of its bootstrap list.
-    pub fn new(vote: FormationVote, server_count: usize) -> Self {
+    /// A node with its persisted vote, the length of its bootstrap list, and the index there of the
+    /// server that its settings show to be itself.
+    pub fn new(vote: FormationVote, server_count: usize, own: Option<usize>) -> Self {
         let responses = vec![BootstrapResponse::Silence; server_count];
-        Self { vote, responses, without_candidate: vec![0; server_count] }
+        // It needs another server's vote to make up for its own response.
+        let own = own.filter(|_| server_count > 1);
+        Self { vote, responses, own, without_candidate: vec![0; server_count] }
     }
 
     pub fn vote(&self) -> FormationVote {
@@ -73,6 +78,18 @@ impl ClusterFormation {
         matches!(response, BootstrapResponse::New(vote) if vote.voter == self.vote.voter)
     }
 
+    /// Whether this node is one of the servers.
+    pub fn is_server(&self) -> bool {
+        self.own.is_some() || self.is_listed()
+    }
+
+    /// The indexes of the servers that it waits for. Behind NAT, a node may not reach itself.
+    pub fn silent_servers(&self) -> impl Iterator<Item = usize> {
+        let own = self.own.filter(|_| !self.is_listed());
+        let others = (0..).zip(&self.responses).filter(move |(place, _)| Some(*place) != own);
+        others.filter(|(_, it)| **it == BootstrapResponse::Silence).map(|(place, _)| place)
+    }
+
     pub fn step(
         &mut self,
         server: usize,
@@ -84,13 +101,13 @@ impl ClusterFormation {
         if response == BootstrapResponse::Member {
             return outputs.push(FormationOutput::Join { server });
         }
-        // Without a majority of new nodes the vote could move to a node that never returns.
-        if self.is_majority(|_| true) {
-            if self.vote.candidate == self.vote.voter {
-                return self.stand(outputs);
-            }
-            self.follow(outputs);
+        if self.silent_servers().next().is_some() {
+            return self.without_candidate.fill(0);
         }
+        if self.vote.candidate == self.vote.voter {
+            return self.stand(outputs);
+        }
+        self.follow(outputs);
         self.miss_candidate(server, outputs);
     }
 
@@ -101,7 +118,7 @@ impl ClusterFormation {
         let lowest = self.votes().map(|vote| vote.voter).min();
         if let Some(lower) = lowest.filter(|lowest| *lowest < me) {
             self.vote_for(lower, outputs);
-        } else if self.is_majority(|vote| vote.candidate == me) {
+        } else if self.has_majority() {
             outputs.push(FormationOutput::FormCluster);
         }
     }
@@ -125,10 +142,7 @@ impl ClusterFormation {
     /// Starts over if all servers are new nodes and none is the candidate. The candidate's disk was
     /// lost before other nodes joined it, else those would belong to its cluster.
     fn miss_candidate(&mut self, server: usize, outputs: &mut Vec<FormationOutput>) {
-        let is_there = self.votes().any(|vote| vote.voter == self.vote.candidate);
-        let are_new =
-            self.responses.iter().all(|response| matches!(response, BootstrapResponse::New(_)));
-        if is_there || !are_new {
+        if self.votes().any(|vote| vote.voter == self.vote.candidate) {
             return self.without_candidate.fill(0);
         }
         if let Some(count) = self.without_candidate.get_mut(server) {
@@ -156,9 +170,9 @@ impl ClusterFormation {
         received.chain(own)
     }
 
-    /// Returns whether a majority of the listed nodes, counting this one, has a matching vote.
-    fn is_majority(&self, is_such: impl Fn(&FormationVote) -> bool) -> bool {
+    /// Returns whether a majority of the listed nodes, counting this one, votes for this node.
+    fn has_majority(&self) -> bool {
         let size = self.responses.len() + usize::from(!self.is_listed());
-        2 * self.votes().filter(is_such).count() > size
+        2 * self.votes().filter(|vote| vote.candidate == self.vote.voter).count() > size
     }
 }

@@ -13,8 +13,8 @@
 //! turn. Its vote left the first winner only after that one had moved its own vote away from
 //! itself. Such a vote never returns, so the first winner did not form a cluster.
 //!
-//! Only new nodes count towards the majority, because a node that does not respond may already
-//! belong to a cluster.
+//! Rules 2 and 3 apply only while all other servers of the list respond as new nodes, because one
+//! that does not respond may already belong to a cluster, even as its only node.
 
 mod machine;
 #[cfg(test)]

@@ -56,6 +56,8 @@ struct FormationModel {
     /// Responses in flight, by requesting node and by the server's index in its list.
     on_their_way: Vec<Vec<Option<BootstrapResponse>>>,
     wipes: u8,
+    /// Whether no node reaches itself.
+    has_nat: bool,
 }
 
 impl FormationModel {
@@ -65,14 +67,15 @@ impl FormationModel {
             (0..lists.len()).map(|place| FormingNode::new(10 * (place as u128 + 1))).collect();
         let on_their_way = lists.iter().map(|list| vec![None; list.len()]).collect();
         let lists = lists.iter().map(|list| list.to_vec()).collect();
-        Self { nodes, lists, on_their_way, wipes: 0 }
+        Self { nodes, lists, on_their_way, wipes: 0, has_nat: false }
     }
 
     fn start(&mut self, node: usize) {
         let count = self.lists[node].len();
+        let own = self.lists[node].iter().position(|it| *it == node);
         let node = &mut self.nodes[node];
         node.is_up = true;
-        node.machine = node.cluster.is_none().then(|| ClusterFormation::new(node.vote, count));
+        node.machine = node.cluster.is_none().then(|| ClusterFormation::new(node.vote, count, own));
     }
 
     fn kill(&mut self, node: usize) {
@@ -88,7 +91,10 @@ impl FormationModel {
     }
 
     fn response_of(&self, node: usize, place: usize) -> BootstrapResponse {
-        self.nodes[self.lists[node][place]].respond()
+        match self.lists[node][place] {
+            server if server == node && self.has_nat => BootstrapResponse::Silence,
+            server => self.nodes[server].respond(),
+        }
     }
 
     fn receive(&mut self, node: usize, place: usize, response: BootstrapResponse) {
@@ -194,7 +200,10 @@ impl FormationModel {
 
 /// Visits every state and returns their number.
 fn explore(lists: &[&[usize]], rules: FaultModel) -> usize {
-    let first = FormationModel::new(lists);
+    explore_from(FormationModel::new(lists), rules)
+}
+
+fn explore_from(first: FormationModel, rules: FaultModel) -> usize {
     let mut seen = HashSet::from([first.clone()]);
     let mut open = vec![first];
     while let Some(world) = open.pop() {
@@ -275,22 +284,20 @@ fn a_lost_disk_is_survived() {
     explore(&[&[0, 1], &[0, 1]], FaultModel { has_delays: false, wipes: 1 });
 }
 
-/// Two of three nodes form a cluster without the third, but one alone does not.
+/// A single node grows into a cluster, or two nodes have lost their volumes.
 #[test]
-fn a_majority_is_needed_and_enough() {
+fn new_nodes_form_no_cluster_beside_one_that_is_down() {
+    let (all, others): ([&[usize]; 3], _) = ([&[0, 1, 2]; 3], [&[1, 2][..], &[0, 2], &[0, 1]]);
+    for (lists, has_nat) in [(all, false), (all, true), (others, false)] {
+        let mut world = FormationModel { has_nat, ..FormationModel::new(&lists) };
+        world.nodes[0].cluster = Some(world.nodes[0].vote.voter);
+        explore_from(world, FaultModel { has_delays: false, wipes: 0 });
+    }
+}
+
+#[test]
+fn nodes_that_cannot_reach_themselves_form_a_cluster() {
     let all: &[usize] = &[0, 1, 2];
-    let mut world = FormationModel::new(&[all, all, all]);
-    let exchange = |world: &mut FormationModel| {
-        for (node, place) in (0..3).flat_map(|node| (0..3).map(move |place| (node, place))) {
-            world.receive(node, place, world.response_of(node, place));
-        }
-    };
-    world.start(2);
-    (0..9).for_each(|_| exchange(&mut world));
-    assert!(world.clusters().is_empty(), "one of three is no majority");
-    world.start(1);
-    (0..9).for_each(|_| exchange(&mut world));
-    assert_eq!(world.clusters().len(), 1);
-    let members = world.nodes.iter().filter(|node| node.cluster.is_some()).count();
-    assert_eq!(members, 2, "the third has not started");
+    let world = FormationModel { has_nat: true, ..FormationModel::new(&[all; 3]) }.settle();
+    assert!(world.is_whole() && world.clusters().len() == 1, "{world:#?}");
 }

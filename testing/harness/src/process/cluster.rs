@@ -223,8 +223,13 @@ impl Cluster {
 
     /// Creates stopped nodes that all list each other as the controllers.
     pub fn listed(count: usize, more: &[&str]) -> Self {
+        Self::partly_listed(count, count, more)
+    }
+
+    /// Like [`Self::listed`], but the list has only the first nodes.
+    pub fn partly_listed(count: usize, listed: usize, more: &[&str]) -> Self {
         let layouts = NodeLayout::on_loopback(1..=count, 1..=count).expect("free ports");
-        let servers = FindBy::BootstrapServers.setting_for(&layouts);
+        let servers = FindBy::BootstrapServers.setting_for(&layouts[..listed]);
         let servers = servers.replace("127.0.0.1", "localhost");
         let node = |layout: &NodeLayout| Node::new(layout.id, layout.settings(&[&servers]), more);
         Self { nodes: layouts.iter().map(node).collect() }

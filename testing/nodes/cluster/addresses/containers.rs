@@ -17,7 +17,7 @@ fn waiting_node() -> (Node, [Node; 2]) {
 }
 
 #[test]
-fn a_node_that_waits_for_a_majority_is_alive_and_not_ready() {
+fn a_node_that_waits_for_the_others_is_alive_and_not_ready() {
     let (node, _absent) = waiting_node();
     node.until_status("/healthz", 200);
     assert!(node.get("/readyz").starts_with("HTTP/1.1 503"));
@@ -28,10 +28,12 @@ fn a_listed_node_whose_own_name_resolves_late_becomes_a_voter() {
     let (mut early, mut late) = ([Node::new(), Node::new()], Node::new());
     let name = Name::of(0);
     let servers = [early[0].second_address(), early[1].second_address(), name.address.clone()];
-    let servers = format!("controller.quorum.bootstrap.servers={}", servers.join(","));
-    let words = |id, node: &Node| node.with_controller_listener(id, &[&servers]);
-    start_all(&mut early, words);
-    let mut settings = words(3, &late);
+    let words = |id, node: &Node, count: usize| {
+        let servers = format!("controller.quorum.bootstrap.servers={}", servers[..count].join(","));
+        node.with_controller_listener(id, &[&servers])
+    };
+    start_all(&mut early, |id, node| words(id, node, 2));
+    let mut settings = words(3, &late, 3);
     settings.push(format!("advertised.listeners=CONTROLLER://{}", name.address));
     late.start(&settings);
     name.resolve_to(late.second_port);
@@ -40,7 +42,7 @@ fn a_listed_node_whose_own_name_resolves_late_becomes_a_voter() {
 
 /// The first process of a container does not get a signal for which it has no handler.
 #[test]
-fn a_node_that_waits_for_a_majority_handles_signals() {
+fn a_node_that_waits_for_the_others_handles_signals() {
     for signal in ["TERM", "INT"] {
         let (mut node, _absent) = waiting_node();
         until("the node waits", || node.data().join("formation").exists());
