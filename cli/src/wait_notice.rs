@@ -56,8 +56,8 @@ pub async fn await_first_response<T>(
     let notice = || {
         format!(
             "still waiting for {address}: a node serves clients once it has joined its cluster, \
-             which requires a majority of the voters to be running; it may also be at a \
-             connection limit"
+             which requires a majority of the voters to be running, and all for a new cluster; it \
+             may also be at a connection limit"
         )
     };
     await_with_notice(admin, notice, awaited).await

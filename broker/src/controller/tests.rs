@@ -89,6 +89,15 @@ impl DriverCluster {
         self.path(node).join(DIRECTORY)
     }
 
+    /// Kills a node that does not lead, and deletes its directory.
+    fn wipe_follower(&mut self) -> NodeId {
+        let leader = self.leader();
+        let follower = nodes().find(|node| *node != leader).unwrap();
+        self.drivers.remove(&follower);
+        std::fs::remove_dir_all(self.path(follower)).unwrap();
+        follower
+    }
+
     fn start(&mut self, node: NodeId) {
         let _clock = self.clock.enter();
         let path = self.path(node);
@@ -322,8 +331,8 @@ fn a_node_that_was_down_catches_up() {
 #[test]
 fn a_late_node_gets_a_snapshot_for_the_trimmed_log() {
     let mut cluster = DriverCluster::new(1_000);
-    let late = NodeId(NODES);
-    nodes().filter(|node| *node != late).for_each(|node| cluster.start(node));
+    nodes().for_each(|node| cluster.start(node));
+    let late = cluster.wipe_follower();
     let leader = cluster.leader();
     let topics: Vec<Uuid> = (0..100).map(|_| cluster.decide(leader)).collect();
     cluster.until("all are committed", |cluster| cluster.has(leader, topics[99]));
@@ -372,18 +381,18 @@ fn a_cluster_begins_as_its_directory_was_formatted() {
         [(&by_43[..], "bootstrap.checkpoint", 30), (&by_44[..], &first_snapshot, 33)]
     {
         let mut cluster = DriverCluster::new(1 << 20);
-        for node in [NodeId(1), NodeId(2)] {
+        for node in nodes() {
             std::fs::create_dir_all(cluster.metadata_directory(node)).unwrap();
             std::fs::write(cluster.path(node).join(name), file).unwrap();
             cluster.start(node);
         }
-        cluster.leader();
-        cluster.start(NodeId(3));
-        cluster.until("node 3 knows the user", |cluster| {
-            cluster.drivers[&NodeId(3)].image().credentials_of("alice").next().is_some()
+        let unformatted = cluster.wipe_follower();
+        cluster.start(unformatted);
+        cluster.until("it knows the user", |cluster| {
+            cluster.drivers[&unformatted].image().credentials_of("alice").next().is_some()
         });
         cluster.agree();
-        let image = cluster.drivers[&NodeId(3)].image();
+        let image = cluster.drivers[&unformatted].image();
         assert_eq!(image.feature("metadata.version"), metadata_version);
         assert_eq!(image.feature("transaction.version"), 1, "the tool was told so");
         let minimum = image.config_entry(ConfigResource::BROKER, "", "min.insync.replicas");

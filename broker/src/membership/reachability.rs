@@ -71,8 +71,8 @@ pub async fn watch_leader_contact(broker: Arc<Broker>) {
             if view.borrow().is_catching_up {
                 warn!(
                     "this node started with an empty disk and cannot find the leader of the \
-                     metadata quorum; unless the cluster is new, it cannot vote until it has \
-                     caught up or all other voters are running: start them"
+                     metadata quorum; it cannot vote or create a cluster until all other voters \
+                     are running, because one of them may have the records: start them"
                 );
             }
             if view.wait_for(has_contact).await.is_err() {

@@ -72,8 +72,8 @@ impl std::fmt::Display for JoinError {
             Self::NoController(code) => write!(
                 f,
                 "no active controller responds ({code}); check that a majority of \
-                 controller.quorum.voters is running and reachable from this node. With ACLs, \
-                 their super.users must include this node's principal"
+                 controller.quorum.voters is running and reachable from this node, and all of them \
+                 for a new cluster. With ACLs, their super.users must include this node's principal"
             ),
             Self::Storage(path, error) => write!(
                 f,

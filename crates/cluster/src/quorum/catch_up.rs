@@ -5,7 +5,8 @@
 //! directory id to distinguish the new disk from the old one. There are two exceptions, without
 //! which no leader could be elected:
 //!
-//! - A new cluster: every log that the member has seen is empty.
+//! - A new cluster: every log that the member has seen is empty. It stands itself only after all
+//!   voters have granted its pre-vote, because a silent one may have the last copy of the records.
 //! - The member has seen the logs of all other voters in their vote requests, and the candidate's
 //!   is the most recent one, so it has every committed record that still exists.
 
@@ -37,10 +38,24 @@ impl<R: QuorumRules> QuorumParticipant<R> {
         is_most_recent && (candidate.1 == Offset::ZERO || has_seen_all)
     }
 
-    /// Ends the catch-up once everything that the leader has committed is on stable storage here.
+    /// The number of granted pre-votes, with its own, that lets this member start an election.
+    pub(super) fn needed_pre_votes(&self) -> usize {
+        // Also after a vote in the first election, because it may have been down since.
+        let (is_empty, voters) = (self.log.log_end().1 == Offset::ZERO, self.voters().len());
+        if R::withholds_vote(is_empty) { voters.max(1) } else { R::majority(voters) }
+    }
+
+    /// Whether all committed records are on stable storage here. Until a leader has committed in
+    /// its own epoch, its high watermark can be too low.
+    pub(super) fn has_caught_up(&self) -> bool {
+        self.leader_high_watermark.is_some_and(|end| {
+            (self.log.start()..=self.log.flushed()).contains(&end)
+                && self.log.epoch_before(end) == self.epoch()
+        })
+    }
+
     pub(super) fn conclude_catch_up(&mut self, outputs: &mut Vec<QuorumOutput>) {
-        let committed = self.leader_high_watermark;
-        if self.state.is_catching_up && committed.is_some_and(|end| self.log.flushed() >= end) {
+        if self.state.is_catching_up && self.has_caught_up() {
             self.persist(QuorumState { is_catching_up: false, ..self.state.clone() }, outputs);
         }
     }

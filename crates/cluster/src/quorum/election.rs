@@ -2,6 +2,7 @@
 //!
 //! A voter that loses its leader first sends pre-votes. It raises the epoch only if a majority
 //! would vote for it, so a voter that was cut off does not disturb the leader when it reconnects.
+//! With an empty log it needs all voters: see `catch_up.rs`.
 
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{LeaderEpoch, NodeId, Offset};
@@ -88,10 +89,11 @@ impl<R: QuorumRules> QuorumParticipant<R> {
         let is_pre_vote = matches!(self.role, QuorumRole::Prospective(_));
         let may_win =
             self.may_support(self.log.log_end(), election_epoch(self.epoch(), is_pre_vote));
+        let needed = if is_pre_vote { self.needed_pre_votes() } else { R::majority(voters) };
         let Some(tally) = self.tally_mut() else {
             return;
         };
-        let is_won = may_win && tally.granted_count() >= R::majority(voters);
+        let is_won = may_win && tally.granted_count() >= needed;
         // Two of three voters that became candidates simultaneously have rejected each other. If
         // the third is down, neither can win, so the election ends before its timeout. A pre-vote
         // continues, because a voter that rejects it may grant a later request.

@@ -62,17 +62,10 @@ impl<R: QuorumRules> QuorumParticipant<R> {
         epoch > incomplete.voted_up_to && self.other_voters(incomplete).iter().all(is_covered)
     }
 
-    /// Clears the incomplete state once the log has all committed records, up to a high watermark
-    /// in the current leader's own epoch.
     pub(super) fn conclude_incomplete(&mut self) {
-        if self.incomplete.is_none() {
-            return;
-        }
-        let has_caught_up = self.leader_high_watermark.is_some_and(|end| {
-            (self.log.start()..=self.log.flushed()).contains(&end)
-                && self.log.epoch_before(end) == self.epoch()
-        });
-        if has_caught_up || matches!(self.role, QuorumRole::Leader(_)) {
+        if self.is_incomplete()
+            && (self.has_caught_up() || matches!(self.role, QuorumRole::Leader(_)))
+        {
             self.incomplete = None;
         }
     }

@@ -8,6 +8,7 @@ use milena_programs::check::{TaskError, TaskResult};
 
 use super::cluster::{IDS, MixedCluster};
 use super::logs;
+use super::node::BrokerKind;
 use crate::classes::{FEATURES, QUORUM, TOPICS};
 use crate::tools::collapse_whitespace;
 
@@ -28,10 +29,20 @@ pub fn run(cluster: &mut MixedCluster<'_>) -> TaskResult {
 /// Starts the two nodes of the same kind and makes them write a snapshot that replaces the start of
 /// their log.
 fn start_majority(cluster: &mut MixedCluster<'_>) -> TaskResult {
-    cluster.start(&OTHERS)?;
-    let (leader, kind) = (cluster.quorum_leader()?, cluster.kind(OTHERS[0])?);
+    if cluster.kind(ALONE)? == BrokerKind::Kafka {
+        // Milena needs no formatting, so it creates a cluster only with all voters.
+        cluster.start(&IDS)?;
+        cluster.kill(&[ALONE])?;
+        let data = &cluster.node(ALONE)?.data;
+        std::fs::remove_dir_all(data).map_err(TaskError::context("cannot empty a directory"))?;
+    } else {
+        cluster.start(&OTHERS)?;
+    }
+    let kind = cluster.kind(OTHERS[0])?;
     let name = format!("two of three controllers, both of {kind}, elect one of them");
-    cluster.checks.expect_equal(&name, true, OTHERS.contains(&leader))?;
+    let is_theirs = |it: &MixedCluster<'_>| Ok(OTHERS.contains(&it.quorum_leader()?).to_string());
+    cluster.expect_cluster_state(&name, true, is_theirs)?;
+    let leader = cluster.quorum_leader()?;
     create(cluster, "first")?;
     // These changes are enough for a snapshot.
     for number in 0..10 {

@@ -47,6 +47,20 @@ pub fn lagging_candidate<R: QuorumRules>(seed: u64) -> Result<(), Violation> {
     commit_among(&mut world, &[leader, replaced, lagging])
 }
 
+/// Two voters lose their disks, and meet while the third is cut off. Later it returns.
+pub fn empty_majority<R: QuorumRules>(seed: u64) -> Result<(), Violation> {
+    let mut world = configured::<R>(seed, 3);
+    let (leader, others) = begin(&mut world, 3)?;
+    commit_among(&mut world, &[leader, others[0], others[1]])?;
+    world.group(&[&[leader], &others]);
+    others.iter().for_each(|id| world.replace_disk(*id));
+    if world.until(|world| world.leaders().iter().any(|id| others.contains(id)))? {
+        return Err("an empty voter leads".to_owned());
+    }
+    world.group(&[]);
+    commit_among(&mut world, &[leader, others[0], others[1]])
+}
+
 fn holds(script: impl Fn(u64) -> Result<(), Violation>) {
     for seed in 0..quick_or_long(4, SEEDS) {
         assert_eq!(quietly(|| script(seed)), Ok(()), "seed {seed}");
@@ -56,6 +70,11 @@ fn holds(script: impl Fn(u64) -> Result<(), Violation>) {
 #[test]
 fn a_voter_on_an_empty_disk_does_not_elect_a_lagging_candidate() {
     holds(lagging_candidate::<KraftRules>);
+}
+
+#[test]
+fn voters_on_empty_disks_wait_for_the_one_with_the_records() {
+    holds(empty_majority::<KraftRules>);
 }
 
 #[test]

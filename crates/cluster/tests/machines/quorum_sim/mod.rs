@@ -107,6 +107,7 @@ fn planted_bugs_are_found() {
             run_with_changing_addresses::<bugs::VoteForAnotherVoter>,
         ),
         scripted("an empty disk votes", lost_disks::lagging_candidate::<bugs::EmptyDiskVotes>),
+        scripted("empty disks elect one", lost_disks::empty_majority::<bugs::EmptyDiskVotes>),
         scripted("an older epoch commits", figures::older_epoch::<OlderEpochCommits>),
         scripted("a voter without its log votes", figures::lost_log::<bugs::IncompleteVoterVotes>),
         scripted("an early voter change", figures::early_voter_change::<EarlyVoterChange>),

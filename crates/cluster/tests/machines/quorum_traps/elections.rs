@@ -53,6 +53,22 @@ fn a_rejected_pre_vote_is_repeated_before_the_next_ranks_election() {
     assert!(again.is_empty(), "a vote is final and not requested again");
 }
 
+/// Node 3 may have lost its disk since, and node 1 may have all records.
+#[test]
+fn a_voter_that_was_down_since_the_first_election_needs_all_pre_votes() {
+    let found = RestoredMember { state: state(1, -1), ..restored(2, &[1, 2, 3]) };
+    let mut member = MemberFixture::new(found);
+    let mut requested = Vec::new();
+    while requested.is_empty() {
+        requested = votes(&member.wait(Duration::from_millis(100)));
+    }
+    for (voter, role) in [(1, "prospective"), (0, "candidate")] {
+        let granted = ResponseBody::Vote { granted: true };
+        member.respond(&requested[voter], 1, -1, ErrorCode::NONE, granted);
+        assert_eq!(member.role(), role);
+    }
+}
+
 /// Builds node 2 of five after it has lost its leader and sent its pre-votes.
 fn pre_vote_of_five() -> (MemberFixture, Vec<(NodeId, CorrelationId)>) {
     let mut member = MemberFixture::new(restarted(2, &[1, 2, 3, 4, 5]));

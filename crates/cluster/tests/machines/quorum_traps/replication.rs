@@ -5,15 +5,15 @@ use std::time::Duration;
 use bytes::Bytes;
 use milena_cluster::quorum::{
     BeginQuorumEpochRequest, LogGeneration, QuorumEnvelope, QuorumFetchResult, QuorumInput,
-    QuorumMembership, QuorumMessage, QuorumOutput, QuorumRequest, ResponseBody, RestoredMember,
-    SnapshotChunk, SnapshotId,
+    QuorumMembership, QuorumMessage, QuorumOutput, QuorumRequest, QuorumState, ResponseBody,
+    RestoredMember, SnapshotChunk, SnapshotId,
 };
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{LeaderEpoch, NodeId, Offset};
 
 use super::fixture::{
     MemberFixture, batch, batches, elected_leader, fetches, follower, key, log, restarted,
-    restored, sent, voters,
+    restored, sent, state, voters,
 };
 
 #[test]
@@ -33,6 +33,19 @@ fn a_follower_waits_for_a_snapshot_chunk_only_while_it_arrives() {
         member.step(QuorumInput::Arriving(fetch.0, fetch.1));
     }
     assert_eq!(member.role(), "prospective", "an earlier request shows nothing");
+}
+
+/// A restarted leader reports the end of its snapshot until it has committed in its own epoch.
+#[test]
+fn a_high_watermark_of_an_earlier_epoch_ends_no_catch_up() {
+    let state = QuorumState { is_catching_up: true, ..state(5, 1) };
+    let mut member = MemberFixture::new(RestoredMember { state, ..restored(2, &[1, 2, 3]) });
+    let mut fetch = fetches(&member.step(QuorumInput::Tick))[0];
+    for (base, end, epoch, is_catching_up) in [(0, 10, 4, true), (10, 20, 5, false)] {
+        member.respond(&fetch, 5, 1, ErrorCode::NONE, batches(end, vec![batch(base, end, epoch)]));
+        fetch = fetches(&member.flush())[0];
+        assert_eq!(member.machine.state().is_catching_up, is_catching_up, "at offset {end}");
+    }
 }
 
 /// A duplicate of an old response must not truncate committed records.
