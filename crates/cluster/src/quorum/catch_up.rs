@@ -5,12 +5,12 @@
 //! directory id to distinguish the new disk from the old one. There are two exceptions, without
 //! which no leader could be elected:
 //!
-//! - A new cluster: every log that the member has seen is empty. It stands itself only after all
-//!   voters have granted its pre-vote, because a silent one may have the last copy of the records.
+//! - A new cluster: every log that the member has seen is empty. A static voter stands only after
+//!   all have granted its pre-vote, because a silent one may have the last copy of the records.
 //! - The member has seen the logs of all other voters in their vote requests, and the candidate's
 //!   is the most recent one, so it has every committed record that still exists.
 
-use milena_protocol::ids::{NodeId, Offset};
+use milena_protocol::ids::{NodeId, Offset, Uuid};
 
 use super::input::QuorumOutput;
 use super::machine::QuorumParticipant;
@@ -41,8 +41,11 @@ impl<R: QuorumRules> QuorumParticipant<R> {
     /// The number of granted pre-votes, with its own, that lets this member start an election.
     pub(super) fn needed_pre_votes(&self) -> usize {
         // Also after a vote in the first election, because it may have been down since.
-        let (is_empty, voters) = (self.log.log_end().1 == Offset::ZERO, self.voters().len());
-        if R::withholds_vote(is_empty) { voters.max(1) } else { R::majority(voters) }
+        let is_empty = self.log.log_end().1 == Offset::ZERO;
+        // A voter with a directory id cannot vote from another disk.
+        let is_static = self.voters().iter().any(|voter| voter.key.directory_id == Uuid::ZERO);
+        let voters = self.voters().len();
+        if R::withholds_vote(is_empty && is_static) { voters } else { R::majority(voters) }
     }
 
     /// Whether all committed records are on stable storage here. Until a leader has committed in

@@ -2,7 +2,7 @@
 //!
 //! A voter that loses its leader first sends pre-votes. It raises the epoch only if a majority
 //! would vote for it, so a voter that was cut off does not disturb the leader when it reconnects.
-//! With an empty log it needs all voters: see `catch_up.rs`.
+//! A static voter with an empty log needs all voters: see `catch_up.rs`.
 
 use milena_protocol::error_code::ErrorCode;
 use milena_protocol::ids::{LeaderEpoch, NodeId, Offset};

@@ -3,11 +3,11 @@
 use std::time::Duration;
 
 use milena_cluster::quorum::{
-    CorrelationId, QuorumInput, QuorumOutput, QuorumRequest, QuorumTimeouts, ResponseBody,
-    RestoredMember, VoteRequest,
+    CorrelationId, QuorumInput, QuorumMembership, QuorumOutput, QuorumRequest, QuorumTimeouts,
+    ReplicaKey, ResponseBody, RestoredMember, VoteRequest, Voter,
 };
 use milena_protocol::error_code::ErrorCode;
-use milena_protocol::ids::{LeaderEpoch, NodeId, Offset};
+use milena_protocol::ids::{LeaderEpoch, NodeId, Offset, Uuid};
 
 use super::fixture::{
     MemberFixture, batches, follower, key, log, responses, restarted, restored, state, votes,
@@ -55,8 +55,10 @@ fn a_rejected_pre_vote_is_repeated_before_the_next_ranks_election() {
 
 /// Node 3 may have lost its disk since, and node 1 may have all records.
 #[test]
-fn a_voter_that_was_down_since_the_first_election_needs_all_pre_votes() {
-    let found = RestoredMember { state: state(1, -1), ..restored(2, &[1, 2, 3]) };
+fn a_static_voter_that_was_down_since_the_first_election_needs_all_pre_votes() {
+    let configured = |id| Voter::bare(ReplicaKey { id: NodeId(id), directory_id: Uuid::ZERO });
+    let base = QuorumMembership { kraft_version: 0, voters: (1..=3).map(configured).collect() };
+    let found = RestoredMember { state: state(1, -1), base, ..restored(2, &[]) };
     let mut member = MemberFixture::new(found);
     let mut requested = Vec::new();
     while requested.is_empty() {
@@ -67,6 +69,12 @@ fn a_voter_that_was_down_since_the_first_election_needs_all_pre_votes() {
         member.respond(&requested[voter], 1, -1, ErrorCode::NONE, granted);
         assert_eq!(member.role(), role);
     }
+}
+
+/// `kafka-storage format --initial-controllers` can name a voter that never runs.
+#[test]
+fn a_majority_of_voters_with_directory_ids_creates_a_cluster() {
+    MemberFixture::new(restored(1, &[1, 2, 3])).elect(&[2]);
 }
 
 /// Builds node 2 of five after it has lost its leader and sent its pre-votes.

@@ -29,7 +29,7 @@ fn a_follower_does_not_count_its_own_stall_as_silence_of_the_leader() {
 #[test]
 fn a_leader_does_not_count_its_own_stall_as_silence_of_the_voters() {
     let mut member = MemberFixture::new(restored(1, &[1, 2, 3]));
-    member.elect(&[2, 3]);
+    member.elect(&[2]);
     member.now += 10_000;
     member.step(QuorumInput::Stalled);
     let timeout = QuorumTimeouts::default().leader_quorum_timeout();
