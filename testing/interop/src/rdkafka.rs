@@ -48,7 +48,7 @@ const WITHOUT_CREATION: (&str, &str) = ("noautocreate", "auto.create.topics.enab
 const CONFIGURATION: &str = "broker.address.family=v4\ntest.timeout.multiplier=2\n";
 /// The name of the older group protocol.
 const CLASSIC: &str = "classic";
-/// The tests of share groups, which have a round of their own. Quick mode skips all their parts.
+/// The tests of share groups, which have a round of their own. Quick mode skips most parts.
 const SHARE_TESTS: &str = "0170,0171,0172,0173,0174,0175,0176,0177,0178,0179,0180,0181,0184,0185";
 const SHARE: &str = "share";
 /// The package with the source.
